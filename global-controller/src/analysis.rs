@@ -6,6 +6,9 @@
 //!                         └─▶ members ─▶ member_queries ─▶ the agent's providers
 //! ```
 //!
+//! A round waits in the `queue` while its Prometheus is busy, and each request then waits for `permits`. No timeout
+//! includes either wait.
+//!
 //! The evaluation time is an argument, so all members of one round are measured at the same time however long the round
 //! takes. A result is plain data. Every failure has a reason and is never represented as a number.
 
@@ -15,6 +18,7 @@ mod members;
 mod permits;
 mod prometheus;
 mod providers;
+mod queue;
 mod samples;
 pub(crate) mod scheduler;
 mod web;

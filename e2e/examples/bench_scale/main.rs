@@ -11,10 +11,13 @@ mod baseline;
 mod browser;
 mod dashboard;
 mod fleet;
+mod gated;
 mod meter;
 mod options;
+mod overload;
 mod phases;
 mod policies;
+mod requests;
 mod rollouts;
 
 use std::collections::BTreeSet;
@@ -63,8 +66,10 @@ impl Bench {
         for phase in separate {
             let result = match phase {
                 Phase::Baseline => baseline::measure(&arguments, self.first_rollout).await,
+                Phase::Gated => gated::measure(&arguments).await,
                 Phase::Agent => agent::measure(&arguments).await,
                 Phase::Analysis => analysis::measure(&arguments).await,
+                Phase::Overload => overload::measure(&arguments).await,
                 _ => self.run_fleet(Arguments { controllers: 3, ..arguments.clone() }, [phase].into()).await,
             };
             self.record(phase, result);
@@ -102,7 +107,9 @@ impl Bench {
             Phase::Latency => phases::probe_latency(fleet).await,
             Phase::Restart => phases::restart(fleet).await,
             Phase::Failover => phases::fail_over(fleet).await,
-            Phase::Baseline | Phase::Agent | Phase::Analysis => unreachable!("these phases start their own clusters"),
+            Phase::Baseline | Phase::Gated | Phase::Agent | Phase::Analysis | Phase::Overload => {
+                unreachable!("these phases start their own clusters")
+            }
         }
     }
 

@@ -75,6 +75,8 @@ pub enum Phase {
     Baseline,
     Agent,
     Analysis,
+    Overload,
+    Gated,
 }
 
 impl Arguments {

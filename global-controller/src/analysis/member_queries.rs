@@ -16,12 +16,19 @@ use std::time::Duration;
 
 use crds::{MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
+
+use super::permits::QueueProgress;
+use crate::common::fair_pool::NamedSemaphores;
 
 /// How long to wait for a result: 2s to reach the follower with the member's stream, 10s for the provider, and the return
 /// trip.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// The number of one tenant's queries that an agent sends to its Prometheus at once.
+const AGENT_PERMITS: u8 = 16;
+/// The longest wait for those permits, so that one slow member cannot stall a round. By default, an older sample passes no gate.
+const MAX_WAIT: Duration = Duration::from_secs(90);
 /// Maximum number of pending queries: one per member of the largest supported fleet.
 const MAX_PENDING: usize = 10_000;
 /// Maximum bytes of queries in one response to a follower's heartbeats. The rest go in the next response.
@@ -36,11 +43,46 @@ pub(crate) enum MemberQueryError {
     Timeout,
     #[error("too many concurrent queries to agents")]
     TooManyPending,
+    #[error("the cluster's Prometheus has not responded to earlier queries in time")]
+    Backlogged,
+}
+
+/// Mirrors the agents' concurrency limit, by member and tenant. Queries then wait here, before their timeout starts.
+pub(super) struct AgentPermits {
+    semaphores: NamedSemaphores,
+    progress: QueueProgress,
+}
+
+impl Default for AgentPermits {
+    fn default() -> Self {
+        Self { semaphores: NamedSemaphores::new(AGENT_PERMITS.into()), progress: QueueProgress::new(QUERY_TIMEOUT) }
+    }
+}
+
+impl AgentPermits {
+    /// Waits until a member can start `count` more metric queries of a tenant. Hold the result until they end.
+    pub async fn acquire(
+        &self,
+        member: &str,
+        tenant: &str,
+        count: usize,
+    ) -> Result<OwnedSemaphorePermit, MemberQueryError> {
+        let queue = format!("{member}/{tenant}");
+        let count = u8::try_from(count).unwrap_or(u8::MAX).min(AGENT_PERMITS);
+        let turn = self.semaphores.get(&queue).acquire_many_owned(count.into());
+        let permit = tokio::time::timeout(MAX_WAIT, self.progress.wait(&queue, Instant::now(), turn)).await;
+        permit.ok().flatten().and_then(Result::ok).ok_or(MemberQueryError::Backlogged)
+    }
+
+    pub fn record_response(&self, member: &str, tenant: &str) {
+        self.progress.record_response(&format!("{member}/{tenant}"));
+    }
 }
 
 /// The member queries that are in flight.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct MemberQueries {
+    pub(super) permits: AgentPermits,
     /// An identifier that is unique to this process across all replicas and restarts.
     process_id: String,
     next_number: AtomicU64,

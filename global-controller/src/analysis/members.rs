@@ -11,7 +11,7 @@ use super::member_queries::{MemberQueries, MemberQueryError, QUERY_TIMEOUT};
 use crate::cache::Caches;
 
 /// The `source` metric label for all member queries. It is not a valid source name.
-const SOURCE_LABEL: &str = "(members)";
+pub(super) const SOURCE_LABEL: &str = "(members)";
 /// The number of queries that an agent accepts at once.
 const MAX_BATCH_SIZE: usize = 64;
 
@@ -28,13 +28,14 @@ impl AgentQueries<'_> {
     pub async fn run(&self, queries: &[(&str, &Query)], at: Timestamp) -> Vec<QueryResult> {
         let mut results = BTreeMap::new();
         let mut by_member: BTreeMap<&str, Vec<(usize, ProviderQuery)>> = BTreeMap::new();
-        // Many series can ask the same of one control member. Each query gets the result of its first copy.
+        // Many series can ask the same of one control member, and the counts of requests share a query. Each query gets
+        // the result of its first copy.
         let mut first_copies = BTreeMap::new();
         let mut sources = Vec::new();
         for (index, (member, query)) in queries.iter().enumerate() {
             let source = match query.check {
                 Some(_) => index,
-                None => *first_copies.entry((*member, &query.text)).or_insert(index),
+                None => *first_copies.entry((*member, query.sent_text(), query.count.is_some())).or_insert(index),
             };
             sources.push(source);
             if source != index {
@@ -55,7 +56,8 @@ impl AgentQueries<'_> {
             indices.into_iter().zip(results)
         });
         results.extend(futures::future::join_all(batches).await.into_iter().flatten());
-        sources.iter().filter_map(|source| results.get(source).cloned()).collect()
+        let copies = queries.iter().zip(&sources);
+        copies.filter_map(|((_, query), source)| Some(query.select_result(results.get(source)?.clone()))).collect()
     }
 
     /// Sends one message to a member, and returns the results as its agent sent them.
@@ -73,7 +75,7 @@ impl AgentQueries<'_> {
     async fn run_batch(&self, member: &str, queries: Vec<ProviderQuery>, at: Timestamp) -> Vec<QueryResult> {
         let started = Instant::now();
         let count = queries.len();
-        let results = match self.send(member, queries, at).await {
+        let results = match self.send_in_turn(member, queries, at).await {
             Ok(results) if results.len() == count => results,
             Ok(results) => {
                 let reason = format!("the agent returned {} results for {count} queries", results.len());
@@ -89,13 +91,35 @@ impl AgentQueries<'_> {
         );
         results
     }
+
+    /// Like [`Self::send`], but first waits until the member's Prometheus has room for the metric queries.
+    async fn send_in_turn(
+        &self,
+        member: &str,
+        queries: Vec<ProviderQuery>,
+        at: Timestamp,
+    ) -> Result<Vec<QueryResult>, MemberQueryError> {
+        let count = queries
+            .iter()
+            .filter(|query| matches!(query, ProviderQuery::Metric(_) | ProviderQuery::Requests { .. }))
+            .count();
+        let _permit = self.pending.permits.acquire(member, self.tenant, count).await?;
+        let results = self.send(member, queries, at).await?;
+        if count > 0 && results.iter().any(|result| matches!(result, QueryResult::Values(_) | QueryResult::Failed(_))) {
+            self.pending.permits.record_response(member, self.tenant);
+        }
+        Ok(results)
+    }
 }
 
 /// Returns the query to send, or why the agent cannot run it. An agent that cannot parse a query drops its stream.
 fn to_agent_query(query: &Query, agent: Option<&AgentInfo>) -> Result<ProviderQuery, &'static str> {
     match (&query.check, agent.and_then(|agent| agent.has_prometheus)) {
         (Some(check), _) => Ok(ProviderQuery::Check(check.clone())),
-        (None, Some(true)) => Ok(ProviderQuery::Metric(query.text.clone())),
+        (None, Some(true)) => Ok(match &query.count {
+            Some(count) => ProviderQuery::Requests { by_outcome: count.by_outcome.clone() },
+            None => ProviderQuery::Metric(query.text.clone()),
+        }),
         (None, Some(false)) => Err("the agent has no --prometheus-url"),
         (None, None) => Err("the agent reports no Prometheus"),
     }

@@ -6,7 +6,7 @@ use super::*;
 use crate::common::keys;
 use crate::common::records::put;
 use crate::testing::environment::member_names;
-use crate::testing::gate::{due_measurements, metric, replica_with_open_gate};
+use crate::testing::gate::{due_measurements, metric, replica_with_analysis, replica_with_open_gate};
 use crate::testing::replica::TestReplica;
 
 /// Returns a gate with metrics "a" and "b" over two members with the given `hasPrometheus` values.
@@ -51,6 +51,24 @@ async fn collect_results(replica: &TestReplica, agents: &[(&str, &[f64])]) -> Ve
     futures::future::join(querying, responding).await.0
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_27_query_waits_on_the_hub_while_the_agent_has_no_permit() {
+    let replica = replica_with_agents([Some(true), Some(false)]).await;
+    let earlier = replica.member_queries.permits.acquire("m000", "", 16).await.unwrap();
+    let due = due_measurements(&replica).requests;
+    let queries = [("m000", &due[0].queries[0])];
+    let measurer = replica.measurer();
+    let agents = measurer.agent_queries("");
+    let mut querying = Box::pin(agents.run(&queries, due[0].at));
+    for (permit, sent) in [(Some(earlier), 0), (None, 1)] {
+        assert!(futures::poll!(&mut querying).is_pending());
+        assert_eq!(replica.member_queries.take_unsent("m000", Instant::now()).len(), sent);
+        drop(permit);
+    }
+    drop(querying);
+    replica.close().await;
+}
+
 fn value(value: f64) -> QueryResult {
     QueryResult::Values(vec![value])
 }
@@ -60,6 +78,26 @@ async fn each_member_gets_one_query_and_its_own_results() {
     let replica = replica_with_agents([Some(true); 2]).await;
     let results = collect_results(&replica, &[("m001", &[2.0, 4.0]), ("m000", &[1.0, 3.0])]).await;
     assert_eq!(results, [1.0, 2.0, 3.0, 4.0].map(value));
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn agent_gets_one_query_for_good_and_total() {
+    let replica = replica_with_analysis(1, serde_json::json!({}), None).await;
+    let info = AgentInfo { has_prometheus: Some(true), ..AgentInfo::default() };
+    replica.write(vec![put(keys::info("m000"), &info).unwrap()]).await;
+    let due = due_measurements(&replica).requests;
+    let responding = async {
+        let [sent]: [_; 1] = replica.member_queries.take_unsent("m000", Instant::now()).try_into().unwrap();
+        let is_count = |query: &&ProviderQuery| format!("{query:?}").contains(" unless ");
+        let counts: Vec<_> = sent.queries.iter().filter(is_count).collect();
+        assert!(matches!(counts[..], [ProviderQuery::Requests { .. }]), "{counts:?}");
+        let results = vec![QueryResult::Values(vec![10.0, 9.0]); sent.queries.len()];
+        replica.member_queries.complete(MemberQueryResponse { member: "m000".to_owned(), id: sent.id, results });
+    };
+    let measurer = replica.measurer();
+    let (results, ()) = futures::future::join(crate::analysis::run_requests(&measurer, "", &due), responding).await;
+    assert_eq!(results[0][..2], [value(9.0), value(10.0)]);
     replica.close().await;
 }
 

@@ -1,8 +1,9 @@
 //! Takes the measurements that open gates need and stores the samples. Runs on the leader.
 //!
 //! A round takes all measurements that are due for one rollout. Its writes carry the leader-term fence ([`TermFence`]),
-//! so the store rejects them once another replica leads.
+//! so the store rejects them once another replica leads. While a source is behind, rounds wait in the [`RoundQueue`].
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,18 +11,19 @@ use std::time::Duration;
 use crds::QueryResult;
 
 use rollout_core::{
-    CompletedMeasurement, DueMeasurements, Measurement, MeasurementRequest, RunNumber, Sample, SampleKey, Samples,
-    TimeDelta, Timestamp, build_round, measurements_due,
+    CompletedMeasurement, DueMeasurements, Measurement, MeasurementRequest, QueryTarget, RunNumber, Sample, SampleKey,
+    Samples, TimeDelta, Timestamp, build_round, measurements_due,
 };
 use store::{Op, TermFence};
 use tokio::task::{Id, JoinError, JoinSet};
-use tokio::time::Instant;
+use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
-use super::live_images;
 use super::providers::{Measurer, run_requests};
+use super::queue::{Lane, Round, RoundQueue};
 use super::samples::{WriteOutcome, sample_ops, write_samples};
+use super::{live_images, members};
 use crate::cache::bus::{DirtySet, Notification};
 
 use crate::common::clock;
@@ -34,6 +36,12 @@ const DEBOUNCE_FACTOR: u32 = 10;
 const MAX_DEBOUNCE: Duration = Duration::from_secs(5);
 /// Delay before retrying a round whose samples could not be written.
 const RETRY_DELAY: TimeDelta = TimeDelta::from_secs(1);
+/// How long a round with only preflights lets later measurements go first. It bounds what that adds to the start of a run.
+const PREFLIGHT_DELAY: Duration = Duration::from_mins(1);
+/// The fewest rounds that may query a source at once, so that a low `maxConcurrent` still leaves room for several tenants.
+const MIN_SLOTS: usize = 16;
+/// The time between looks at a queue that is not empty, which also update the backlog metrics.
+const QUEUE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Takes measurements while this replica is the leader.
 pub(crate) async fn run(measurer: Arc<Measurer>, term_fence: TermFence, stop: CancellationToken) {
@@ -42,6 +50,7 @@ pub(crate) async fn run(measurer: Arc<Measurer>, term_fence: TermFence, stop: Ca
         measurer,
         term_fence,
         next_due_at: BTreeMap::new(),
+        queue: RoundQueue::default(),
         in_flight: HashMap::new(),
         tasks: JoinSet::new(),
     };
@@ -57,36 +66,50 @@ struct RoundScheduler {
     term_fence: TermFence,
     /// The time of the next measurement, by rollout UID. Only rollouts with an open gate have an entry.
     next_due_at: BTreeMap<String, Timestamp>,
-    /// The rollouts being measured, by task. A series must not be measured concurrently, or one measurement would be
-    /// lost.
+    /// At most one round per rollout. A series must not be measured concurrently, or one measurement would be lost.
+    queue: RoundQueue,
+    /// The rollouts being measured, by task.
     in_flight: HashMap<Id, String>,
     tasks: JoinSet<WriteOutcome>,
+}
+
+impl Drop for RoundScheduler {
+    /// A replica that has stopped leading has no backlog.
+    fn drop(&mut self) {
+        self.measurer.metrics.queries.set_backlog(BTreeMap::new());
+    }
 }
 
 impl RoundScheduler {
     async fn run(mut self) {
         let mut changes = self.measurer.caches.bus.subscribe(Notification::affects_rollouts);
         let mut resume_at = Instant::now();
+        let mut ticks = tokio::time::interval(QUEUE_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            let next = self.next_due_at.iter().filter(|(uid, _)| !self.is_in_flight(uid)).map(|(_, at)| *at).min();
+            let next = self.next_due_at.iter().filter(|(uid, _)| !self.queue.contains(uid)).map(|(_, at)| *at).min();
             let until = next.map(|at| Instant::now() + (at - clock::now()).to_duration().unwrap_or_default());
             let debounce = resume_at.saturating_duration_since(Instant::now());
+            let mut has_changes = false;
             let uids = tokio::select! {
-                dirty = changes.next(debounce, until) => self.affected_rollouts(dirty),
+                dirty = changes.next(debounce, until) => {
+                    has_changes = true;
+                    self.affected_rollouts(dirty)
+                }
                 Some(finished) = self.tasks.join_next_with_id() => match self.handle_finished(finished) {
                     Some(uids) => uids,
                     None => return,
                 },
+                _ = ticks.tick(), if !self.queue.is_empty() => BTreeSet::new(),
             };
             let started = Instant::now();
             self.start_rounds(uids);
-            // The short search after one round must not end the wait that a long one has started.
-            resume_at = resume_at.max(Instant::now() + (started.elapsed() * DEBOUNCE_FACTOR).min(MAX_DEBOUNCE));
+            self.measurer.metrics.queries.set_backlog(self.queue.backlog(started));
+            // During a backlog, rounds finish all the time. If each extended the wait, no change would ever be read.
+            if has_changes {
+                resume_at = Instant::now() + (started.elapsed() * DEBOUNCE_FACTOR).min(MAX_DEBOUNCE);
+            }
         }
-    }
-
-    fn is_in_flight(&self, uid: &String) -> bool {
-        self.in_flight.values().any(|other| other == uid)
     }
 
     /// Handles a finished round. Returns the rollouts to check again, or `None` if another leader has taken over. A
@@ -97,7 +120,7 @@ impl RoundScheduler {
             self.measurer.metrics.invariant_violations.inc();
             (error.id(), WriteOutcome::Failed)
         });
-        let uid = self.in_flight.remove(&id);
+        let uid = self.in_flight.remove(&id).inspect(|uid| self.queue.finish(uid));
         match outcome {
             WriteOutcome::Fenced => None,
             WriteOutcome::Written => Some(uid.into_iter().collect()),
@@ -121,51 +144,106 @@ impl RoundScheduler {
         uids
     }
 
+    /// Starts the waiting rounds that now have a slot, and then starts or queues those of `uids` that are due.
     fn start_rounds(&mut self, uids: BTreeSet<String>) {
         let is_measured = |uid: &String| {
             let mirror = self.measurer.caches.mirror.read();
-            // The checks of a closed gate are still canceled.
-            mirror.rollout(uid).is_some_and(|stored| rollout_core::is_measured(&stored.state))
-                || mirror.samples(uid).values().any(|sample| sample.check.is_some())
+            mirror.rollout(uid).is_some_and(|stored| {
+                rollout_core::is_measured(&stored.state)
+                    || rollout_core::needs_cleanup(&stored.state, &mirror.samples(uid))
+            })
         };
         let (open, closed): (Vec<String>, Vec<String>) = uids.into_iter().partition(is_measured);
         for uid in closed {
             self.next_due_at.remove(&uid);
         }
-        let open: Vec<String> = open.into_iter().filter(|uid| !self.is_in_flight(uid)).collect();
-        if open.is_empty() {
-            return;
-        }
-        let members = self.measurer.caches.member_facts();
-        for uid in open {
-            let due = self.measurer.caches.catch_panic(&uid, || {
-                let snapshot = self.measurer.caches.snapshot(&uid, &members);
+        let measurer = Arc::clone(&self.measurer);
+        let members = LazyCell::new(|| measurer.caches.member_facts());
+        let find_due = |uid: &str| {
+            let due = measurer.caches.catch_panic(uid, || {
+                let snapshot = measurer.caches.snapshot(uid, &members);
                 snapshot.is_validated.then(|| measurements_due(&snapshot.state, &snapshot.inputs))
             });
-            let Some(due) = due.flatten() else {
-                // A due time in the past would cause a busy loop.
-                self.next_due_at.insert(uid, clock::now() + RETRY_DELAY);
-                continue;
-            };
-            match due.next_at {
-                Some(at) => drop(self.next_due_at.insert(uid.clone(), at)),
-                None => drop(self.next_due_at.remove(&uid)),
-            }
-            if !(due.requests.is_empty() && due.obsolete.is_empty()) {
-                let run = self.measurer.caches.mirror.read().runs_started(&uid).unwrap_or(RunNumber::NONE);
-                let round = run_round(Arc::clone(&self.measurer), self.term_fence, uid.clone(), due);
-                let task = self.tasks.spawn(round.instrument(telemetry::log_span(&uid, run.get())));
-                self.in_flight.insert(task.id(), uid);
+            due.flatten()
+        };
+        // A source that hangs frees its slots too slowly for each gate to report that in time.
+        let is_stuck =
+            |round: &Round| round.lane.sources.iter().any(|source| measurer.sources.is_silent(source, round.queued_at));
+        while let Some(uid) = self.queue.start_next(Instant::now(), is_stuck) {
+            match self.record_due(&uid, find_due(&uid)) {
+                Some(due) => self.spawn_round(uid, due),
+                None => self.queue.finish(&uid),
             }
         }
+        for uid in open {
+            if !self.queue.contains(&uid)
+                && let Some(due) = self.record_due(&uid, find_due(&uid))
+                && self.queue.push(uid.clone(), describe_round(&measurer, &uid, &due))
+            {
+                self.spawn_round(uid, due);
+            }
+        }
+    }
+
+    /// Records when a rollout is checked next, and returns `due` if it needs a round. It is `None` if that is unknown.
+    fn record_due(&mut self, uid: &str, due: Option<DueMeasurements>) -> Option<DueMeasurements> {
+        // A due time in the past would cause a busy loop.
+        match due.as_ref().map_or(Some(clock::now() + RETRY_DELAY), |due| due.next_at) {
+            Some(at) => drop(self.next_due_at.insert(uid.to_owned(), at)),
+            None => drop(self.next_due_at.remove(uid)),
+        }
+        due.filter(|due| !(due.requests.is_empty() && due.obsolete.is_empty()))
+    }
+
+    fn spawn_round(&mut self, uid: String, due: DueMeasurements) {
+        let run = self.measurer.caches.mirror.read().runs_started(&uid).unwrap_or(RunNumber::NONE);
+        let round = run_round(Arc::clone(&self.measurer), self.term_fence, uid.clone(), due);
+        let task = self.tasks.spawn(round.instrument(telemetry::log_span(&uid, run.get())));
+        self.in_flight.insert(task.id(), uid);
+    }
+}
+
+fn find_tenant(measurer: &Measurer, uid: &str) -> String {
+    measurer.caches.hub.read().rollout_by_uid(uid).map(|rollout| rollout.tenant()).unwrap_or_default()
+}
+
+/// Returns what the queue needs to know about the due measurements of a rollout.
+fn describe_round(measurer: &Measurer, uid: &str, due: &DueMeasurements) -> Round {
+    let mut sources = BTreeSet::new();
+    let mut labels = BTreeSet::new();
+    for query in due.requests.iter().flat_map(|request| &request.queries) {
+        let QueryTarget::Source(source) = &query.target else {
+            labels.insert(members::SOURCE_LABEL);
+            continue;
+        };
+        labels.insert(source.as_str());
+        if query.check.is_none() {
+            sources.insert(source.as_str());
+        }
+    }
+    // As many rounds as permits keep the source busy even if each has only one query.
+    let slots = sources.iter().filter_map(|source| measurer.sources.max_concurrent(source)).fold(MIN_SLOTS, usize::max);
+    let mut delay = Duration::ZERO;
+    if due.requests.iter().all(MeasurementRequest::is_preflight) {
+        // The rollout's own measurements share its round, and must not yield with the preflights.
+        let until_measurement = due.next_series_at.map(|at| (at - clock::now()).to_duration().unwrap_or_default());
+        delay = until_measurement.map_or(PREFLIGHT_DELAY, |until| until.min(PREFLIGHT_DELAY));
+    }
+    let queued_at = Instant::now();
+    Round {
+        lane: Lane { sources: sources.into_iter().map(str::to_owned).collect(), slots },
+        tenant: find_tenant(measurer, uid),
+        labels: labels.into_iter().map(str::to_owned).collect(),
+        queued_at,
+        yields_until: queued_at + delay,
     }
 }
 
 /// Measures all due series of a rollout and stores the samples.
 async fn run_round(measurer: Arc<Measurer>, term_fence: TermFence, uid: String, due: DueMeasurements) -> WriteOutcome {
     let started = std::time::Instant::now();
-    let DueMeasurements { requests: due_requests, obsolete, next_at: _ } = due;
-    let tenant = measurer.caches.hub.read().rollout_by_uid(&uid).map(|rollout| rollout.tenant()).unwrap_or_default();
+    let DueMeasurements { requests: due_requests, obsolete, .. } = due;
+    let tenant = find_tenant(&measurer, &uid);
     let (samples, history_ops) = measure(&measurer, &tenant, &uid, due_requests).await;
     let operations = history_ops.into_iter().chain(sample_ops(&uid, &samples, &obsolete)).collect();
     let outcome = write_samples(&measurer.caches.mirror, &measurer.store, term_fence, &uid, operations).await;
@@ -235,7 +313,7 @@ fn round_ops(uid: &str, completed: &[CompletedMeasurement<'_>], previous_samples
 
 /// Repeats the queries of failed success rates until their results stop changing, at most twice.
 ///
-/// `good` and `total` are separate requests. If Prometheus ingests a late sample between them, they cover different
+/// A user's `good` and `total` are separate requests. If Prometheus ingests a late sample between them, they cover different
 /// periods despite the same evaluation time, and a healthy revision appears to fail.
 async fn confirm_failed_rates(
     measurer: &Measurer,

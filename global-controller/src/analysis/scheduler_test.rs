@@ -24,6 +24,7 @@ fn scheduler(replica: &TestReplica) -> RoundScheduler {
         measurer,
         term_fence: fence,
         next_due_at: BTreeMap::new(),
+        queue: RoundQueue::default(),
         in_flight: HashMap::new(),
         tasks: JoinSet::new(),
     }
@@ -84,6 +85,28 @@ async fn rule_23_series_is_measured_once_per_interval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rule_27_round_waits_once_for_a_busy_source_and_is_evaluated_when_it_starts() {
+    let replica = replica_with_two_members().await;
+    let mut scheduler = scheduler(&replica);
+    let round = describe_round(&replica.measurer(), "u", &due_measurements(&replica));
+    for other in 0..MIN_SLOTS / 2 {
+        assert!(scheduler.queue.push(other.to_string(), round.clone()));
+    }
+    scheduler.start_rounds(uids());
+    scheduler.start_rounds(uids());
+    assert!(scheduler.tasks.is_empty());
+    assert_eq!(scheduler.queue.backlog(Instant::now())["central"].0, 9);
+    let queued_at = clock::now();
+    wait_until("the clock to advance", || clock::now() > queued_at).await;
+    scheduler.queue.finish("0");
+    scheduler.start_rounds(BTreeSet::new());
+    scheduler.tasks.join_next().await.unwrap().unwrap();
+    assert_eq!(verdicts(&replica).await, [Verdict::Pass, Verdict::Fail]);
+    assert!(replica.caches.mirror.read().samples("u").values().all(|sample| sample.at > queued_at));
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rule_25_query_with_excessive_lookback_is_skipped() {
     let prometheus = FakePrometheus::start(|query| Ok(member_series(query))).await;
     let replica = replica_with_open_gate(2, &[metric("long", "2h"), metric("short", "1h")], Some(&prometheus)).await;
@@ -120,6 +143,30 @@ async fn sample_ingested_between_good_and_total_does_not_fail_the_gate() {
         assert_eq!(verdicts(&replica).await, [verdict]);
         replica.close().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn default_gate_counts_the_requests_of_all_members_once_even_if_one_fails() {
+    let prometheus = FakePrometheus::start(|query| {
+        let series = |member, outcome| {
+            serde_json::json!({"metric": {"cluster": member, "outcome": outcome}, "value": [1, "5000"]})
+        };
+        let all = [series("m000", "success"), series("m001", "success"), series("m001", "server_error")];
+        let result = if query.contains("outcome") { &all[..] } else { &[] };
+        Ok(serde_json::json!({"resultType": "vector", "result": result}))
+    })
+    .await;
+    let replica = replica_with_analysis(3, serde_json::json!({}), Some(&prometheus)).await;
+    run_one_round(&replica, due_measurements(&replica)).await;
+    let counts: Vec<_> = prometheus.queries().into_iter().filter(|query| query.contains(" unless ")).collect();
+    assert_eq!(counts.len(), 1, "{counts:?}");
+    let samples = replica.caches.mirror.read().samples("u");
+    let sample_of = |member: &str| &samples[&SampleKey::new(rollout_core::SUCCESS_RATE, Some(&member.into()))];
+    let verdicts = ["m000", "m001", "m002"].map(|member| sample_of(member).verdict);
+    assert_eq!(verdicts, [Verdict::Pass, Verdict::Fail, Verdict::NoData]);
+    let shown = &sample_of("m001").queries;
+    assert!(shown.len() > 1 && shown.iter().all(|query| query.starts_with("sum((")), "{shown:?}");
+    replica.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,7 +215,7 @@ async fn obsolete_sample_is_deleted_when_nothing_is_due() {
             "u",
             &[(
                 SampleKey { metric: "removed".to_owned(), ..key },
-                Sample { history: rollout_core::SeriesHistory::default(), ..sample },
+                Sample { history: rollout_core::SeriesHistory::default().into(), ..sample },
             )],
             &[],
         ))
@@ -177,6 +224,24 @@ async fn obsolete_sample_is_deleted_when_nothing_is_due() {
     scheduler.start_rounds(uids());
     scheduler.tasks.join_next().await.unwrap().unwrap();
     assert_eq!(verdicts(&replica).await, [Verdict::Pass, Verdict::Fail]);
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_82_samples_are_deleted_after_their_run_but_not_during_its_rollback() {
+    use crate::common::records::{HeaderRecord, put};
+    use rollout_core::RunPhase;
+    let replica = replica_with_two_members().await;
+    run_one_round(&replica, due_measurements(&replica)).await;
+    for (phase, remaining) in [(RunPhase::RollingBack, 2), (RunPhase::RolledBack, 0)] {
+        let mut header = HeaderRecord::of(&replica.caches.mirror.read().rollout("u").unwrap().state);
+        header.run.as_mut().unwrap().phase = phase;
+        replica.write(vec![put(keys::header("u"), &header).unwrap()]).await;
+        let mut scheduler = scheduler(&replica);
+        scheduler.start_rounds(uids());
+        while scheduler.tasks.join_next().await.is_some() {}
+        assert_eq!(verdicts(&replica).await.len(), remaining, "{phase:?}");
+    }
     replica.close().await;
 }
 

@@ -12,16 +12,17 @@ use crds::{QueryResult, WebCheck, WebMethod};
 use parking_lot::Mutex;
 use reqwest::header::{CONTENT_LENGTH, HeaderMap};
 use reqwest::{Client, StatusCode};
+use tokio::time::Instant;
 
-use super::permits::SourcePermits;
+use super::permits::{QueueProgress, SourcePermits};
 use crate::cache::SharedSettings;
 use crate::config::remote::{CredentialPurpose, RequestError, Secrets, ServerClient};
 use crate::config::{HeaderSource, WebSourceConfig};
 
 /// The maximum length of a response. A condition could not read much more within its cost limit.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
-/// The time that a request may wait for its turn. By default, it fits 1,000 members at 200ms each.
-const QUEUE_TIMEOUT: Duration = Duration::from_mins(1);
+/// The timeout of a dry run, and the time that a request waits for its turn while the source responds to no earlier one.
+const MAX_SILENCE: Duration = Duration::from_mins(1);
 /// The length below which a value is not redacted, because it would also match ordinary parts of a response.
 const MIN_SECRET_BYTES: usize = 8;
 
@@ -45,6 +46,7 @@ struct Source {
     config: WebSourceConfig,
     client: ServerClient,
     permits: SourcePermits,
+    progress: QueueProgress,
 }
 
 /// A request that its source allows.
@@ -58,16 +60,13 @@ impl<'q> Provider<WebQuery<'q>> for WebSources {
     async fn start(&self, &WebQuery { rollout, tenant, check }: &WebQuery<'q>) -> QueryResult {
         let measure = async {
             let request = self.prepare_request(check)?;
-            let turn = request.source.permits.acquire(tenant);
-            // The permits are held during the evaluation, so they also limit the number of bodies in memory.
-            let _permits = tokio::time::timeout(QUEUE_TIMEOUT, turn).await.map_err(|_| {
-                QueryResult::Unavailable(
-                    "timed out waiting for other requests to the source; raise its maxConcurrent".to_owned(),
-                )
-            })?;
-            let (status, body) =
-                with_timeout(Duration::from_secs(check.timeout_seconds.into()), Box::pin(request.send(check))).await?;
-            Ok(evaluate_response(rollout, check, status, body).await)
+            let response = async {
+                let timeout = Duration::from_secs(check.timeout_seconds.into());
+                let (status, body) = with_timeout(timeout, Box::pin(request.send(check))).await?;
+                // The permits are held during the evaluation, so they also limit the number of bodies in memory.
+                Ok(evaluate_response(rollout, check, status, body).await)
+            };
+            request.source.run_in_turn(tenant, response).await
         };
         measure.await.unwrap_or_else(|error| error)
     }
@@ -76,11 +75,13 @@ impl<'q> Provider<WebQuery<'q>> for WebSources {
     async fn dry_run(&self, &WebQuery { rollout, tenant, check }: &WebQuery<'q>) -> QueryResult {
         let verify = async {
             let source = self.prepare_request(check)?.source;
-            let _permits = source.permits.acquire(tenant).await;
-            source.client.check_connection().await.map_err(to_result)?;
-            Ok(check_condition(rollout, check).await)
+            let checks = async {
+                source.client.check_connection().await.map_err(to_result)?;
+                Ok(check_condition(rollout, check).await)
+            };
+            source.run_in_turn(tenant, with_timeout(MAX_SILENCE, Box::pin(checks))).await
         };
-        with_timeout(QUEUE_TIMEOUT, verify).await.unwrap_or_else(|error| error)
+        verify.await.unwrap_or_else(|error| error)
     }
 }
 
@@ -100,6 +101,7 @@ impl WebSources {
                 config: config.clone(),
                 client: ServerClient::new(&config.server, self.secrets.clone(), CredentialPurpose::Web),
                 permits: SourcePermits::new(config.max_concurrent),
+                progress: QueueProgress::new(MAX_SILENCE),
             })
         });
         Some(Arc::clone(source))
@@ -164,6 +166,22 @@ impl SourceRequest {
 }
 
 impl Source {
+    /// Runs a request once the tenant has its permits. It waits for them as long as the source responds to the tenant.
+    async fn run_in_turn(
+        &self,
+        tenant: &str,
+        request: impl Future<Output = Result<QueryResult, QueryResult>>,
+    ) -> Result<QueryResult, QueryResult> {
+        let Some(_permits) = self.progress.wait(tenant, Instant::now(), self.permits.acquire(tenant)).await else {
+            return Err(QueryResult::Unavailable("the source has not responded to earlier requests".to_owned()));
+        };
+        let result = request.await;
+        if !matches!(result, Err(QueryResult::Unavailable(_))) {
+            self.progress.record_response(tenant);
+        }
+        result
+    }
+
     /// Returns the current credentials without a scheme such as `Bearer`.
     async fn secret_values(&self) -> Result<Vec<String>, QueryResult> {
         let mut headers = self.client.authorize().await.map_err(to_result)?.headers;

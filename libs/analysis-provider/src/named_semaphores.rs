@@ -29,7 +29,10 @@ impl<Name: Eq + Hash> NamedSemaphores<Name> {
         let mut semaphores = self.semaphores.lock();
         semaphores.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
             let semaphore = Arc::new(Semaphore::new(self.permits));
-            semaphores.retain(|_, semaphore| semaphore.strong_count() > 0);
+            // Only before the map grows, because there can be a name for each of 10,000 members.
+            if semaphores.len() == semaphores.capacity() {
+                semaphores.retain(|_, semaphore| semaphore.strong_count() > 0);
+            }
             semaphores.insert(name.to_owned(), Arc::downgrade(&semaphore));
             semaphore
         })

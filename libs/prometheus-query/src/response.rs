@@ -63,8 +63,8 @@ pub enum QueryFailure {
     /// The response is not in the Prometheus API format.
     #[error("invalid response: {0}")]
     InvalidResponse(String),
-    /// The source's concurrency limit was reached until the deadline.
-    #[error("too many concurrent queries to the server")]
+    /// The query was not sent, because earlier ones used up the source's concurrency limit without getting a response.
+    #[error("the server has not responded to earlier queries")]
     Busy,
     /// The certificates or credentials are unusable.
     #[error("source is misconfigured: {0}")]

@@ -46,6 +46,14 @@ groups:
     annotations:
       summary: "Controller {{ or $labels.pod $labels.instance }} reached {{ $value | humanizePercentage }} of its memory limit"
       description: "The replica is OOM-killed at the limit. Raise resources.limits.memory in the hub chart. See 'Responding to high memory usage' in docs/operations/monitoring.md."
+  # Uses the recent peak, because the age of the oldest round falls whenever that round ends.
+  - alert: ClusterRolloutAnalysisBacklog
+    expr: max by (source) (max_over_time(clusterrollout_controller_analysis_backlog_seconds[3m])) > 20
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "Measurements from source {{ $labels.source }} are up to {{ $value | humanizeDuration }} late"
+      description: "Pauses last longer, and bad releases are rolled back later. Check the latency and the capacity of the source. See 'Responding to an analysis backlog' in docs/operations/monitoring.md."
   - alert: ClusterRolloutCASecretUnusable
     expr: max by (secret) (clusterrollout_controller_ca_secret_unusable) == 1
     for: 1m

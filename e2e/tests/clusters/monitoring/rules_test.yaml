@@ -176,3 +176,22 @@ tests:
       value: 1
     - labels: 'ALERTS{alertname="ClusterRolloutNotificationsDropped", alertstate="firing", reason="expired", receiver="dead", severity="warning"}'
       value: 1
+
+- name: a source that stays behind alerts, but one that is fast or was briefly behind does not
+  interval: 1m
+  input_series:
+  - {series: 'clusterrollout_controller_leading', values: '1x30'}
+  - {series: 'clusterrollout_controller_analysis_backlog_seconds{source="slow"}', values: '65 5 65 5 65 5 65 5 65 5 65 5 65 5'}
+  - {series: 'clusterrollout_controller_analysis_backlog_seconds{source="fast"}', values: '2x30'}
+  - {series: 'clusterrollout_controller_analysis_backlog_seconds{source="burst"}', values: '90x4 1x25'}
+  promql_expr_test:
+  - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m}
+  - {expr: ALERTS, eval_time: 20m}
+  alert_rule_test:
+  - alertname: ClusterRolloutAnalysisBacklog
+    eval_time: 11m
+    exp_alerts:
+    - exp_labels: {severity: warning, source: slow}
+      exp_annotations:
+        summary: Measurements from source slow are up to 1m 5s late
+        description: "Pauses last longer, and bad releases are rolled back later. Check the latency and the capacity of the source. See 'Responding to an analysis backlog' in docs/operations/monitoring.md."

@@ -58,10 +58,12 @@ pub(crate) fn compared_members(
 }
 
 /// Returns a few reachable members without the run's revision that have neither been updated nor rolled back since `since`.
-/// They are from the current stage if it has any, because its members tend to share a region.
+/// They are from the current stage if it has any, because its members tend to share a region. With `allows_unreachable`,
+/// unreachable ones stand in if none is reachable.
 pub(super) fn unchanged_members<'a>(
     run: &Run,
     since: Timestamp,
+    allows_unreachable: bool,
     state: &'a RolloutState,
     inputs: &Inputs,
 ) -> Vec<&'a MemberName> {
@@ -79,8 +81,9 @@ pub(super) fn unchanged_members<'a>(
             && changed_at.is_none_or(|at| at < since)
             && record.content.revision() != Some(&run.revision)
     };
-    let unchanged =
-        state.plan.iter().filter(|name| state.members.get(*name).is_none_or(is_unchanged) && inputs.is_reachable(name));
+    let unchanged = state.plan.iter().filter(|name| state.members.get(*name).is_none_or(is_unchanged));
+    let takes_any = allows_unreachable && !unchanged.clone().any(|name| inputs.is_reachable(name));
+    let unchanged = unchanged.filter(|name| takes_any || inputs.is_reachable(name));
     let in_stage = unchanged.clone().filter(|name| inputs.stage_of(run, name, None) == run.stage_index);
     let members: Vec<_> = in_stage.take(COUNT).collect();
     if members.is_empty() { unchanged.take(COUNT).collect() } else { members }

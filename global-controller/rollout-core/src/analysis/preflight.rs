@@ -261,8 +261,10 @@ impl<'a> Preflight<'a> {
         }
         let Some(at) = self.next_members(view, concurrency).filter_map(due_at).min() else { return };
         if at <= now {
-            let members =
-                self.next_members(view, 2 * concurrency).filter(|name| due_at(name).is_some_and(|at| at <= now));
+            // With a slow source, one half of the members would otherwise expire while the other is refreshed, without end.
+            let has_expired = at + (VALID_FOR - REFRESH_INTERVAL) <= now;
+            let is_due = |name: &&MemberName| due_at(name).is_some_and(|at| has_expired || at <= now);
+            let members = self.next_members(view, 2 * concurrency).filter(is_due);
             // The search for a workload's metrics is long, so the first members do it for the others.
             let is_first_round =
                 view.total().assigned == 0 && self.next_members(view, 1).all(|name| self.sample(name).is_none());

@@ -3,7 +3,7 @@
 use crds::{Check, QueryResult, Revision, Verdict};
 
 use super::baselines::BaselineProbe;
-use super::series::PodScope;
+use super::series::{PodScope, find_sample, unreachable_key};
 use crate::common::{RunId, StageName, TimeDelta, Timestamp};
 use crate::gate::baseline::{BaselinePeriod, Discovery, ObservedPods, TrafficFinding};
 use crate::gate::comparison::{COMPARISON_REQUIREMENT, ComparisonLimits, GroupMember};
@@ -28,6 +28,8 @@ pub struct DueMeasurements {
     pub obsolete: Vec<SampleKey>,
     /// The time at which the next measurement after `requests` is due, or `None` if no gate is active.
     pub next_at: Option<Timestamp>,
+    /// Like `next_at`, but only for the series of updated members, and so without preflights.
+    pub next_series_at: Option<Timestamp>,
 }
 
 impl DueMeasurements {
@@ -136,6 +138,8 @@ pub(crate) struct SeriesContext {
     pub is_quiet: bool,
     /// The length of the pause, if a quiet canary may pass it.
     pub quiet_pause_seconds: Option<f64>,
+    /// Whether the member is unreachable, so that the sample is stored apart from its others (rule 37).
+    pub is_unreachable: bool,
 }
 
 /// What the results of a request are used for.
@@ -294,6 +298,10 @@ impl MeasurementRequest {
 
     /// Returns the sample of the series, updated with the results of all queries. `None` if a canceled check has none.
     pub fn record_results(&self, before: &Samples, results: &[QueryResult]) -> Option<(SampleKey, Sample)> {
+        if self.context.is_unreachable {
+            let (request, before) = self.as_reachable(before);
+            return request.record_results(&before, results).map(|(key, sample)| (unreachable_key(&key), sample));
+        }
         if let Some(reason) = &self.unresolved {
             return Some(self.record_measurement(before, &Measurement::inconclusive(reason)));
         }
@@ -307,6 +315,13 @@ impl MeasurementRequest {
             RequestPurpose::Cancel => return self.record_cancellation(before, results),
         };
         Some((self.key.clone(), sample))
+    }
+
+    /// Returns the request and the samples with which the series of an unreachable member is recorded like any other.
+    fn as_reachable(&self, before: &Samples) -> (Self, Samples) {
+        let latest = find_sample(before, &self.key, true).map(|sample| (self.key.clone(), sample.clone()));
+        let context = SeriesContext { is_unreachable: false, ..self.context };
+        (Self { context, ..self.clone() }, latest.into_iter().collect())
     }
 
     fn record_metric(&self, metric: &Metric, before: &Samples, results: &[QueryResult]) -> Sample {
@@ -379,12 +394,14 @@ impl MeasurementRequest {
         let pod_limit = self.context.pod_limit;
         let stored = before.get(&self.key).filter(|sample| sample.is_of_pods(self.context.assigned_at, pod_limit));
         if let Some(latest) = Sample::if_in_analysis(stored, self.analysis, &self.revision) {
-            return latest.history;
+            return *latest.history;
         }
         // If the analysis restarts at night, the traffic of the day is no longer the usual one.
         let same_update = stored
             .filter(|sample| sample.revision == self.revision && sample.gate.run.is_at_or_after(self.context.run));
-        let traffic = same_update.map(|sample| sample.history.traffic).unwrap_or_default();
+        let mut traffic = same_update.map(|sample| sample.history.traffic).unwrap_or_default();
+        // If a rollback window is reopened at night, the samples that showed the traffic after the update are gone.
+        traffic.has_served |= same_update.is_none() && self.context.has_passed;
         SeriesHistory { analysis: self.analysis, traffic, pod_limit, ..SeriesHistory::default() }
     }
 
@@ -424,13 +441,17 @@ impl MeasurementRequest {
         }
         let previous = before.get(&self.key).filter(|sample| sample.at >= self.context.assigned_at);
         Sample {
-            history,
+            history: history.into(),
             ..Sample::with_measurement(previous, self.gate, &self.revision, measured, &self.queries, self.at)
         }
     }
 
-    /// Returns whether the results are those of a success rate that is below its minimum.
+    /// Returns whether the results are those of a success rate that is below its minimum, according to two separate
+    /// queries. The built-in `good` and `total` are sent as one.
     pub fn is_failed_rate(&self, results: &[QueryResult]) -> bool {
+        if self.queries.first().is_some_and(|good| good.count.is_some()) {
+            return false;
+        }
         let Some(Rule::SuccessRate { minimum, .. }) = self.metric().map(|metric| &metric.rule) else { return false };
         parse_request_counts(results).is_ok_and(|window| window.exceeds(1.0 - minimum.ratio()))
     }
@@ -482,6 +503,10 @@ impl MeasurementRequest {
 
     /// Returns the sample updated with a precomputed measurement, for when no query was sent.
     pub fn record_measurement(&self, before: &Samples, measured: &Measurement) -> (SampleKey, Sample) {
+        if self.context.is_unreachable {
+            let (request, before) = self.as_reachable(before);
+            return (unreachable_key(&self.key), request.record_measurement(&before, measured).1);
+        }
         (self.key.clone(), self.next_sample(before, self.history(before), measured.clone()))
     }
 }

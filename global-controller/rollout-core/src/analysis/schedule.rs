@@ -10,7 +10,7 @@ use super::baselines::PREFLIGHT_SERIES;
 use super::cancel::{add_cancellations, awaits_cancellation};
 use super::control_group::{compared_members, unchanged_members};
 use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
-use super::series::{PodScope, Series};
+use super::series::{PodScope, Series, is_unreachable_key, unreachable_key};
 use super::{live_images, preflight, quiet, recheck};
 use crate::common::{MemberName, TimeDelta, Timestamp};
 use crate::gate::baseline::{BASELINE_SECONDS, Discovery, ObservedPods};
@@ -52,9 +52,13 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
     let mut gates = Vec::new();
     let mut measured = BTreeMap::new();
     for analysis in state.measured_runs().flat_map(AnalysisRun::of_stages) {
-        add_series(&analysis, state, inputs, &mut measured, &mut due);
+        // Clusters that may be down must not change how the others are judged, so the two sets are measured apart.
+        for all_series in [analysis.series(state, inputs), analysis.unreachable_series(state, inputs)] {
+            add_series(&analysis, all_series, state, inputs, &mut measured, &mut due);
+        }
         gates.push(analysis.run.analysis_id());
     }
+    due.next_series_at = due.next_at;
     let is_old = |key: &SampleKey, sample: &Sample| match key.metric.as_str() {
         // The next run may need the baselines of a preflight. A new leader may not have listed the members yet.
         PREFLIGHT_SERIES if !sample.baselines.is_empty() => key
@@ -66,9 +70,12 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
         recheck::SERIES => run.recheck().is_none(),
         // A member with a record reports its images itself.
         live_images::SERIES => key.member.as_ref().is_none_or(|member| state.members.contains_key(member)),
+        _ if is_unreachable_key(key) => !measured.contains_key(key),
         _ => !gates.contains(&sample.history.analysis) && !measured.contains_key(key),
     };
-    let obsolete = inputs.samples.iter().filter(|(key, sample)| !gates.is_empty() && is_old(key, sample));
+    // A run without a gate so far may still continue these series, and a rollback must not wait for the deletions.
+    let can_prune = !gates.is_empty() || state.runs.iter().all(Run::is_finished);
+    let obsolete = inputs.samples.iter().filter(|(key, sample)| can_prune && is_old(key, sample));
     due.obsolete = obsolete.map(|(key, _)| key.clone()).collect();
     preflight::add_due(state, inputs, &mut due);
     recheck::add_due(run, state, inputs, &mut due);
@@ -79,6 +86,7 @@ pub fn measurements_due(state: &RolloutState, inputs: &Inputs) -> DueMeasurement
 /// Adds the series of one gate to `measured`, and their requests to `due`.
 fn add_series(
     active: &AnalysisRun<'_>,
+    all_series: Vec<Series<'_>>,
     state: &RolloutState,
     inputs: &Inputs,
     measured: &mut BTreeMap<SampleKey, GateId>,
@@ -86,23 +94,26 @@ fn add_series(
 ) {
     let mut ranges = BTreeMap::new();
     let now = inputs.now;
-    let all_series = active.series(state, inputs);
+    let is_unreachable = all_series.iter().any(|series| series.is_unreachable);
     // A canary must not make the test of its whole workload less sensitive than it is without `pods`.
     let rates =
         all_series.iter().filter(|series| series.metric.rule.is_success_rate() && series.scope != PodScope::Canary);
     // The more series are tested, the more often chance makes one of them look bad (rule 23).
     let rate_count =
         u32::try_from(rates.count().max(active.run.stages.iter().map(|stage| stage.reached).sum())).unwrap_or(u32::MAX);
-    let slowdowns = Slowdown::list(active.run, &all_series, state, inputs);
-    let compared = select_compared_rates(active, &all_series);
+    let slowdowns = Slowdown::list(active.run, &all_series, is_unreachable, state, inputs);
+    let compared = select_compared_rates(&all_series, is_unreachable || active.run.can_retry_members());
     // One that was updated a moment ago may still have the errors of its own update.
     let changed_before = now - TimeDelta::from_secs(MIN_WINDOW_SECONDS.into());
-    let unchanged =
-        if compared.is_empty() { Vec::new() } else { unchanged_members(active.run, changed_before, state, inputs) };
+    let unchanged = if compared.is_empty() {
+        Vec::new()
+    } else {
+        unchanged_members(active.run, changed_before, is_unreachable, state, inputs)
+    };
     for series in all_series {
+        let stored_key = if is_unreachable { unreachable_key(&series.key) } else { series.key.clone() };
         // A run and the rollback window of the one before can have the same series for the rollout as a whole.
-        if measured.insert(series.key.clone(), active.id).is_some()
-            || awaits_cancellation(&series.key, Some(active.id), inputs)
+        if measured.insert(stored_key, active.id).is_some() || awaits_cancellation(&series.key, Some(active.id), inputs)
         {
             continue;
         }
@@ -136,11 +147,11 @@ fn add_series(
     }
 }
 
-/// Returns the members whose success rate is compared with that of the members without the revision (rules 90 and 92).
-fn select_compared_rates(active: &AnalysisRun<'_>, all_series: &[Series<'_>]) -> BTreeSet<MemberName> {
+/// Returns the members whose success rate is compared with that of the members without the revision (rules 37, 90 and 92).
+fn select_compared_rates(all_series: &[Series<'_>], needs_shared_outages: bool) -> BTreeSet<MemberName> {
     let beside_canary = all_series.iter().filter(|series| series.scope == PodScope::Mixed);
     let mut members: BTreeSet<_> = beside_canary.filter_map(Series::rated_member).collect();
-    if active.run.can_retry_members() {
+    if needs_shared_outages {
         let rated: BTreeSet<_> = all_series.iter().filter_map(Series::rated_member).collect();
         // They are spread out, because neighbors by name often share a region.
         members.extend(rated.iter().step_by(rated.len().div_ceil(MAX_COMPARED_RATES).max(1)));
@@ -179,6 +190,7 @@ impl<'a> Slowdown<'a> {
     fn list(
         run: &Run,
         all_series: &[Series<'_>],
+        is_unreachable: bool,
         state: &'a RolloutState,
         inputs: &Inputs,
     ) -> BTreeMap<(String, PodScope), Self> {
@@ -194,8 +206,13 @@ impl<'a> Slowdown<'a> {
             }
         }
         for slowdown in slowdowns.values_mut().filter(|slowdown| slowdown.slow > 0) {
-            slowdown.controls =
-                unchanged_members(run, inputs.now - TimeDelta::from_secs(slowdown.seconds), state, inputs);
+            slowdown.controls = unchanged_members(
+                run,
+                inputs.now - TimeDelta::from_secs(slowdown.seconds),
+                is_unreachable,
+                state,
+                inputs,
+            );
         }
         slowdowns
     }
@@ -377,6 +394,7 @@ fn build_context(
         before_update: None,
         is_quiet: series.is_quiet,
         quiet_pause_seconds: quiet::find_quiet_pause(active),
+        is_unreachable: series.is_unreachable,
     }
 }
 

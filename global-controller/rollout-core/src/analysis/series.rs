@@ -9,13 +9,15 @@ use super::quiet::{MIN_TIMED_REQUESTS, QUIET_REQUESTS, find_quiet_pause};
 use super::{AnalysisRun, control_group};
 use crate::common::{MemberName, Timestamp, format};
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery};
-use crate::gate::{Metric, Sample, SampleKey, Template};
+use crate::gate::{Metric, Rule, Sample, SampleKey, Samples, Template};
 use crate::model::pod_canary::MeasuredCanary;
 use crate::model::{Attempt, Inputs, MemberPhase, MemberRecord, RolloutState, Run};
 use crate::planning::policy::policy_block;
 
 /// Ends the `metric` in the key of a series that measures only the canary pods.
 const CANARY_SUFFIX: &str = ":canary";
+/// Ends the `metric` under which a series is stored while its member is unreachable.
+const UNREACHABLE_SUFFIX: &str = ":(unreachable)";
 
 /// The pods that a series measures. During a pod canary, a workload has two series, so that neither hides the other (rule 90).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,6 +67,36 @@ pub(crate) struct Series<'a> {
     pub canary: Option<MeasuredCanary>,
     /// Whether the canary is expected to get so few requests that only gross faults are checked.
     pub is_quiet: bool,
+    /// Whether the member is unreachable, or all of them for a fleet-wide series (rule 37).
+    pub is_unreachable: bool,
+}
+
+/// Returns the key under which a series is stored while its member is unreachable. The sample under its own key stays as it
+/// was, so nothing from an outage of the cluster counts once the member has reconnected.
+pub(super) fn unreachable_key(key: &SampleKey) -> SampleKey {
+    SampleKey { metric: format!("{}{UNREACHABLE_SUFFIX}", key.metric), member: key.member.clone() }
+}
+
+/// Returns whether a key is an [`unreachable_key`].
+pub(super) fn is_unreachable_key(key: &SampleKey) -> bool {
+    key.metric.ends_with(UNREACHABLE_SUFFIX)
+}
+
+/// Returns the stored sample of a series. That of an unreachable member continues from its last ordinary one.
+pub(super) fn find_sample<'s>(samples: &'s Samples, key: &SampleKey, is_unreachable: bool) -> Option<&'s Sample> {
+    let later = if is_unreachable { samples.get(&unreachable_key(key)) } else { None };
+    samples.get(key).into_iter().chain(later).max_by_key(|sample| sample.at)
+}
+
+/// Returns whether a metric can be measured without the agent, and would not fail merely because the cluster is down.
+fn is_measurable_without_agent(metric: &Metric) -> bool {
+    metric.source.name.is_some()
+        && match &metric.rule {
+            Rule::SuccessRate { .. } | Rule::Duration { .. } => true,
+            // When the data of a cluster ends, a count or a rate falls toward zero. A ratio does not.
+            Rule::Values { query, condition } => condition.is_met(&[0.0]) || query.denominator().is_some(),
+            Rule::Drop { .. } | Rule::Check { .. } => false,
+        }
 }
 
 /// Returns the `metric` of a series' key. Only one of several workloads needs its name in it.
@@ -116,7 +148,8 @@ impl Series<'_> {
             return Discovery::default();
         }
         let name = self.rate_series();
-        let measured = inputs.samples.get(&self.scope.key(SampleKey::new(&name, Some(member))));
+        let measured =
+            find_sample(&inputs.samples, &self.scope.key(SampleKey::new(&name, Some(member))), self.is_unreachable);
         let measured = measured
             .filter(|sample| sample.gate.run.is_at_or_after(self.run.id))
             .map(|sample| sample.history.discovery);
@@ -174,16 +207,45 @@ impl Series<'_> {
 }
 
 impl<'a> AnalysisRun<'a> {
-    /// Returns all series of the gate, ordered by metric and then by member.
+    /// Returns the series of the gate's reachable members, ordered by metric and then by member.
     pub(crate) fn series(&'a self, state: &RolloutState, inputs: &'a Inputs) -> Vec<Series<'a>> {
-        let updated = self.measurable_members(state, inputs);
+        self.list_series(&self.measurable_members(state, inputs), false, state, inputs)
+    }
+
+    /// Returns the series that the hub measures for members that were healthy at their last contact (rule 37).
+    pub(super) fn unreachable_series(&'a self, state: &RolloutState, inputs: &'a Inputs) -> Vec<Series<'a>> {
+        // A cluster that was deleted, replaced or cordoned may be down on purpose.
+        let is_out_of_contact = |name: &MemberName| {
+            !inputs.is_reachable(name)
+                && inputs.members.contains_key(name)
+                && inputs.mismatch(name).is_none()
+                && !inputs.is_cordoned(name)
+        };
+        let mut all_series =
+            self.list_series(&self.updated_members(is_out_of_contact, state, inputs), true, state, inputs);
+        let is_fleet_wide = |series: &Series<'_>| series.key.member.is_none();
+        if all_series.iter().any(is_fleet_wide) && !self.measurable_members(state, inputs).is_empty() {
+            all_series.retain(|series| !is_fleet_wide(series));
+        }
+        all_series
+    }
+
+    /// Returns the series of the `updated` members, which are either all reachable or all not.
+    fn list_series(
+        &'a self,
+        updated: &BTreeMap<&MemberName, Timestamp>,
+        is_unreachable: bool,
+        state: &RolloutState,
+        inputs: &'a Inputs,
+    ) -> Vec<Series<'a>> {
         // Without any healthy updated member, even fleet-wide series are not measured (rule 24).
         let Some(last_healthy_at) = updated.values().copied().max() else { return Vec::new() };
         let Some((&first_member, &first_healthy_at)) = updated.iter().min_by_key(|(_, since)| **since) else {
             return Vec::new();
         };
         let mut all_series = Vec::new();
-        for metric in self.gate.metrics.iter().filter(|metric| self.measures(metric)) {
+        let metrics = self.gate.metrics.iter().filter(|metric| self.measures(metric));
+        for metric in metrics.filter(|metric| !is_unreachable || is_measurable_without_agent(metric)) {
             let members: Vec<(Option<&MemberName>, Timestamp)> = if metric.rule.is_comparison() {
                 let has_control_group = control_group::has_control_group(self.run, state, inputs);
                 if has_control_group { vec![(None, self.id.started_at)] } else { Vec::new() }
@@ -213,7 +275,8 @@ impl<'a> AnalysisRun<'a> {
                     let is_waived = record.is_some_and(|record| self.waives(metric, scope, record));
                     let limit = canary.as_ref().map(|canary| canary.limit);
                     // What one pod has shown is no evidence for the pods that follow it.
-                    let stored = inputs.samples.get(&key).filter(|sample| sample.is_of_pods(assigned_at, limit));
+                    let stored = find_sample(&inputs.samples, &key, is_unreachable);
+                    let stored = stored.filter(|sample| sample.is_of_pods(assigned_at, limit));
                     let sample = Sample::if_in_gate(stored, self.id, &self.run.revision);
                     let latest = sample.or(Sample::if_in_analysis(stored, self.run.analysis_id(), &self.run.revision));
                     let mut series = Series {
@@ -235,6 +298,7 @@ impl<'a> AnalysisRun<'a> {
                         scope,
                         canary,
                         is_quiet: false,
+                        is_unreachable,
                     };
                     series.baseline = series.find_baseline(member.unwrap_or(first_member), state, inputs);
                     if series.is_measurable(record, inputs.now) {
@@ -311,6 +375,16 @@ impl<'a> AnalysisRun<'a> {
         state: &'s RolloutState,
         inputs: &Inputs,
     ) -> BTreeMap<&'s MemberName, Timestamp> {
+        self.updated_members(|name| inputs.is_reachable(name), state, inputs)
+    }
+
+    /// Like [`Self::measurable_members`], for the members that are `is_wanted` instead of reachable.
+    fn updated_members<'s>(
+        &self,
+        is_wanted: impl Fn(&MemberName) -> bool,
+        state: &'s RolloutState,
+        inputs: &Inputs,
+    ) -> BTreeMap<&'s MemberName, Timestamp> {
         let healthy_since = |(name, record): (&'s MemberName, &MemberRecord)| {
             // A member that passed with the accepted revision is measured even while it is unhealthy (rule 58).
             let acceptance = self.run.acceptance.filter(|_| !self.run.can_undo(record));
@@ -329,13 +403,12 @@ impl<'a> AnalysisRun<'a> {
                 _ => return None,
             };
             let is_measurable = inputs.stage_of(self.run, name, Some(record)) == self.stage
-                && inputs.is_reachable(name)
                 && !record.idle
                 && !record.is_rolling_back_for_retry()
                 && self.run.counts_for(self.subject, self.stage, record);
             is_measurable.then_some((name, since.max(self.run.gating.degraded_until)))
         };
-        state.records_in(self.run).filter_map(healthy_since).collect()
+        state.records_in(self.run).filter(|(name, _)| is_wanted(name)).filter_map(healthy_since).collect()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Evaluates an active gate from all of its measurements.
 
 mod majority;
+mod unreachable;
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,7 @@ use crds::{OnNoData, Verdict};
 
 use super::received_alerts::alert_failure;
 use super::run::Subject;
-use super::series::{PodScope, Series, format_workload};
+use super::series::{PodScope, Series, format_workload, is_unreachable_key};
 use super::{AMBIGUOUS_SUFFIX, AnalysisRun, UNDECIDED_GRACE};
 use crate::common::{TimeDelta, Timestamp, format};
 use crate::gate::baseline::TrafficFinding;
@@ -70,6 +71,7 @@ impl GateEvaluation {
             return evaluation;
         }
         Self::failure_outside_pause(run, Subject::Run, can_reject, state, inputs)
+            .or_else(|| Self::failure_on_unreachable(run, Subject::Run, can_reject, state, inputs))
             .or_else(|| Some(evaluation?.with_earlier_stages(run, state, inputs)))
     }
 
@@ -159,6 +161,25 @@ impl GateEvaluation {
         })
     }
 
+    /// Returns the failed evaluation if the unreachable members of a stage whose index `is_wanted` reject the revision (rule 37).
+    pub(super) fn failure_on_unreachable(
+        run: &Run,
+        subject: Subject,
+        is_wanted: impl Fn(usize) -> bool,
+        state: &RolloutState,
+        inputs: &Inputs,
+    ) -> Option<Self> {
+        // Every decision asks, and listing the series is far more work than this.
+        inputs.samples.iter().find(|(key, sample)| sample.history.has_failed && is_unreachable_key(key))?;
+        let stages = AnalysisRun::of_stages(run);
+        stages.iter().filter(|active| active.subject == subject && is_wanted(active.stage)).find_map(|active| {
+            let failed = active.find_unreachable_failure(state, inputs)?;
+            let agents = if failed.key.member.is_some() { "its agent was" } else { "the agents were" };
+            let text = format!("{} while {agents} unreachable", failed.describe_failure());
+            Some(Self::failed(text, failed.query_evidence()))
+        })
+    }
+
     /// Evaluates the gate of a pause or soak.
     fn evaluate_active(active: &AnalysisRun<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
         let now = inputs.now;
@@ -209,7 +230,7 @@ impl GateEvaluation {
         if run.pipeline.analyses().all(|(_, analysis)| analysis.max_drop.is_none()) {
             return false;
         }
-        if !inputs.samples.values().flat_map(|sample| &sample.comparison).any(Comparison::is_degraded) {
+        if !inputs.samples.values().filter_map(|sample| sample.comparison.as_deref()).any(Comparison::is_degraded) {
             return false;
         }
         AnalysisRun::of_stages(run).iter().any(|analysis| {
@@ -432,7 +453,7 @@ impl<'a> ControlGroup<'a> {
     }
 
     fn comparison(&self) -> Option<&'a Comparison> {
-        self.series.sample?.comparison.as_ref()
+        self.series.sample?.comparison.as_deref()
     }
 
     fn is_degraded(&self) -> bool {

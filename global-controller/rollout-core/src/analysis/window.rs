@@ -49,7 +49,8 @@ fn failure_in(
         Some(text) => {
             Some(GateEvaluation::failed(format!("{text} during the rollback window"), QueryEvidence::default()))
         }
-        None => GateEvaluation::failure_outside_pause(run, Subject::Window, &is_wanted, state, inputs),
+        None => GateEvaluation::failure_outside_pause(run, Subject::Window, &is_wanted, state, inputs)
+            .or_else(|| GateEvaluation::failure_on_unreachable(run, Subject::Window, &is_wanted, state, inputs)),
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use prometheus_query::{AttemptResult, QueryFailure, QueryOutput, QueryRequest, ServerHealth, send_query};
 use tokio::time::Instant;
 
-use crate::analysis::permits::SourcePermits;
+use crate::analysis::permits::{QueueProgress, SourcePermits};
 use crate::common::backoff::Backoff;
 use crate::common::metrics::QueryMetrics;
 use crate::config::remote::{CredentialPurpose, RequestError, RequestSetup, Secrets, ServerClient};
@@ -15,12 +15,24 @@ use crate::config::{Server, SourceConfig};
 
 /// Backoff before the first retry. It doubles for each further retry.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
+/// Timeout of a gate's query with all its retries, from when it gets its permit. It equals the default interval.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a query may take.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum TimeLimit {
+    /// Until this time, including the wait for a permit.
+    Deadline(Instant),
+    /// [`REQUEST_TIMEOUT`], after a wait that lasts while the server responds to the tenant. Holds the start of the round.
+    AfterWaitSince(Instant),
+}
 
 /// A Prometheus server that gates may query, called a source in the configuration.
 pub(super) struct Source {
     config: SourceConfig,
     client: ServerClient,
     permits: SourcePermits,
+    progress: QueueProgress,
     metrics: QueryMetrics,
 }
 
@@ -32,6 +44,7 @@ impl Source {
         Self {
             client: ServerClient::new(&server, secrets, CredentialPurpose::Prometheus),
             permits: SourcePermits::new(config.max_concurrent),
+            progress: QueueProgress::new(REQUEST_TIMEOUT),
             config,
             metrics,
         }
@@ -41,13 +54,30 @@ impl Source {
         &self.config
     }
 
-    /// Runs a query, retrying until it gets a response or `deadline` passes.
-    pub(super) async fn query(&self, tenant: &str, query: &str, at_millis: i64, deadline: Instant) -> QueryOutput {
+    /// Returns whether the server has responded to no query lately, although some have waited `since` then.
+    pub(super) fn is_silent(&self, since: Instant) -> bool {
+        self.progress.is_silent(since)
+    }
+
+    /// Runs a query, retrying until it gets a response or reaches its `limit`.
+    pub(super) async fn query(&self, tenant: &str, request: QueryRequest<'_>, limit: TimeLimit) -> QueryOutput {
         let started = Instant::now();
-        let response = match tokio::time::timeout_at(deadline, self.permits.acquire(tenant)).await {
-            Ok(_permit) => self.query_with_retries(QueryRequest { query, at_millis }, deadline).await,
-            Err(_) => QueryOutput::Failed(QueryFailure::Busy),
+        let turn = self.permits.acquire(tenant);
+        let (permits, deadline) = match limit {
+            TimeLimit::Deadline(deadline) => (tokio::time::timeout_at(deadline, turn).await.ok(), deadline),
+            TimeLimit::AfterWaitSince(since) => {
+                let permits = self.progress.wait(tenant, since, turn).await;
+                (permits, Instant::now() + REQUEST_TIMEOUT)
+            }
         };
+        let response = if permits.is_some() {
+            self.query_with_retries(request, deadline).await
+        } else {
+            QueryOutput::Failed(QueryFailure::Busy)
+        };
+        if !matches!(&response, QueryOutput::Failed(failure) if failure.is_outage()) {
+            self.progress.record_response(tenant);
+        }
         let result = match &response {
             QueryOutput::Failed(failure) => failure.label(),
             QueryOutput::Vector(_) | QueryOutput::Scalar(_) => "ok",

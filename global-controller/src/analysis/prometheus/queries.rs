@@ -3,19 +3,21 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
-use prometheus_query::{QueryFailure, QueryOutput};
+use prometheus_query::{QueryFailure, QueryOutput, QueryRequest};
 use rollout_core::{MEMBER_MARK, Query};
-use tokio::time::{Duration, Instant};
+use tokio::time::Instant;
 
 use super::batch::BatchQuery;
+use super::client::TimeLimit;
 use super::sources::Sources;
 use crate::common::promql;
 
 /// Maximum number of concurrent requests per round. Each server also has its own limit.
 const MAX_CONCURRENT_REQUESTS: usize = 64;
-/// Timeout of one request, including the wait for a concurrency permit. It equals the default interval.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The number of parts into which a rejected batch is split. A full one reaches single members in two steps.
+const SPLIT_PARTS: usize = 10;
 /// Maximum number of members per batched query. Larger batches make the query long for little gain.
 const MAX_BATCH_SIZE: usize = 100;
 /// Maximum length of a batched query, with room for its `by` clauses. VictoriaMetrics rejects more than 16 KiB by default.
@@ -45,11 +47,8 @@ enum PlannedRequest<'a> {
 /// Runs the queries and returns their results in order. Queries that differ only in the member are batched where
 /// that gives the same results.
 pub async fn run_queries(sources: &Sources, input: &[SourceQuery<'_>]) -> Vec<QueryOutput> {
-    // Collect the futures first. Otherwise the compiler cannot prove that the stream is `Send`.
-    let pending: Vec<_> =
-        plan_requests(input).await.into_iter().map(|request| run_request(sources, request).boxed()).collect();
-    let pending = stream::iter(pending).buffer_unordered(MAX_CONCURRENT_REQUESTS);
-    let mut results: Vec<(usize, QueryOutput)> = pending.map(stream::iter).flatten().collect().await;
+    let requests = plan_requests(input).await;
+    let mut results = run_all(sources, requests, TimeLimit::AfterWaitSince(Instant::now())).await;
     results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }
@@ -66,11 +65,18 @@ async fn plan_requests<'a>(input: &[SourceQuery<'a>]) -> Vec<PlannedRequest<'a>>
         }
     }
     for ((_, _, marked), group) in groups {
-        for chunk in group.chunks(batch_size(marked, &group)) {
-            match build_batch(marked, chunk).await {
-                Some(batch) => requests.push(PlannedRequest::Batched(batch, chunk.to_vec())),
-                None => requests.extend(chunk.iter().copied().map(PlannedRequest::Single)),
-            }
+        requests.extend(plan_batches(marked, &group, batch_size(marked, &group)).await);
+    }
+    requests
+}
+
+/// Returns the requests for `queries` that share a `template`, with up to `size` members each.
+async fn plan_batches<'a>(template: &str, queries: &[IndexedQuery<'a>], size: usize) -> Vec<PlannedRequest<'a>> {
+    let mut requests = Vec::new();
+    for chunk in queries.chunks(size) {
+        match build_batch(template, chunk).await {
+            Some(batch) => requests.push(PlannedRequest::Batched(batch, chunk.to_vec())),
+            None => requests.extend(chunk.iter().copied().map(PlannedRequest::Single)),
         }
     }
     requests
@@ -99,35 +105,78 @@ fn member_value<'a>(input: &SourceQuery<'a>) -> &'a str {
     input.query.member_pattern.as_ref().map_or("", |pattern| &pattern.value)
 }
 
-async fn run_request(sources: &Sources, request: PlannedRequest<'_>) -> Vec<(usize, QueryOutput)> {
+/// Runs requests concurrently. The future is boxed, because a rejected batch calls this again.
+fn run_all<'a>(
+    sources: &'a Sources,
+    requests: Vec<PlannedRequest<'a>>,
+    limit: TimeLimit,
+) -> BoxFuture<'a, Vec<(usize, QueryOutput)>> {
+    // Collect the futures first. Otherwise the compiler cannot prove that the stream is `Send`.
+    let pending: Vec<_> = requests.into_iter().map(|request| run_request(sources, request, limit).boxed()).collect();
+    stream::iter(pending).buffer_unordered(MAX_CONCURRENT_REQUESTS).concat().boxed()
+}
+
+async fn run_request(sources: &Sources, request: PlannedRequest<'_>, limit: TimeLimit) -> Vec<(usize, QueryOutput)> {
     let (batch, members) = match request {
-        PlannedRequest::Single((index, input)) => return vec![run_single(sources, index, input).await],
+        PlannedRequest::Single((index, input)) => {
+            return vec![(index, send(sources, input, input.query.sent_text(), limit).await)];
+        }
         PlannedRequest::Batched(batch, members) => (batch, members),
     };
-    let Some((_, SourceQuery { source, tenant, at_millis, .. })) = members.first() else { return Vec::new() };
-    match sources.query(source, tenant, &batch.query, *at_millis, request_deadline()).await {
+    let Some(&(_, first)) = members.first() else { return Vec::new() };
+    match send(sources, first, &batch.query, limit).await {
         QueryOutput::Vector(series) => {
             let parts = batch.split_by_member(series);
             let part_of = |entry| parts.get(member_value(entry)).cloned().unwrap_or_else(|| batch.empty_result());
             members.iter().map(|(index, entry)| (*index, QueryOutput::Vector(part_of(entry)))).collect()
         }
-        // One member may have caused the batch to fail, so query each member separately.
-        QueryOutput::Scalar(_) | QueryOutput::Failed(QueryFailure::BadQuery(_) | QueryFailure::TooLarge { .. }) => {
-            let pending: Vec<_> =
-                members.into_iter().map(|(index, input)| run_single(sources, index, input).boxed()).collect();
-            stream::iter(pending).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await
-        }
-        failed @ QueryOutput::Failed(_) => members.iter().map(|(index, _)| (*index, failed.clone())).collect(),
+        failed @ QueryOutput::Failed(_) if !is_rejection(&failed) => repeat_for(&members, &failed),
+        QueryOutput::Failed(_) | QueryOutput::Scalar(_) => split_batch(sources, &members, limit).await,
     }
 }
 
-async fn run_single(sources: &Sources, index: usize, input: SourceQuery<'_>) -> (usize, QueryOutput) {
-    let SourceQuery { source, tenant, query, at_millis } = input;
-    (index, sources.query(source, tenant, &query.text, at_millis, request_deadline()).await)
+/// Queries the members of a rejected batch in smaller parts, because its size or one member may be the cause.
+async fn split_batch(sources: &Sources, members: &[IndexedQuery<'_>], limit: TimeLimit) -> Vec<(usize, QueryOutput)> {
+    if members.len() > SPLIT_PARTS
+        && let Some(rejection) = find_common_rejection(sources, members, limit).await
+    {
+        return repeat_for(members, &rejection);
+    }
+    let pattern = members.first().and_then(|(_, first)| first.query.member_pattern.as_ref());
+    let template = pattern.map_or("", |pattern| &pattern.marked);
+    let parts = plan_batches(template, members, members.len().div_ceil(SPLIT_PARTS)).await;
+    run_all(sources, parts, limit).await
 }
 
-fn request_deadline() -> Instant {
-    Instant::now() + REQUEST_TIMEOUT
+/// Returns the failure if the first, the middle and the last member are rejected alone too. The query is then the cause.
+async fn find_common_rejection(
+    sources: &Sources,
+    members: &[IndexedQuery<'_>],
+    limit: TimeLimit,
+) -> Option<QueryOutput> {
+    let mut rejection = None;
+    for position in [members.len() - 1, members.len() / 2, 0] {
+        let &(_, input) = members.get(position)?;
+        let output = send(sources, input, input.query.sent_text(), limit).await;
+        if !is_rejection(&output) {
+            return None;
+        }
+        rejection = Some(output);
+    }
+    rejection
+}
+
+fn is_rejection(output: &QueryOutput) -> bool {
+    matches!(output, QueryOutput::Failed(QueryFailure::BadQuery(_) | QueryFailure::TooLarge { .. }))
+}
+
+fn repeat_for(members: &[IndexedQuery<'_>], output: &QueryOutput) -> Vec<(usize, QueryOutput)> {
+    members.iter().map(|(index, _)| (*index, output.clone())).collect()
+}
+
+/// Sends `query` with the source, the tenant and the time of `input`.
+async fn send(sources: &Sources, input: SourceQuery<'_>, query: &str, limit: TimeLimit) -> QueryOutput {
+    sources.query_within(input.source, input.tenant, QueryRequest { query, at_millis: input.at_millis }, limit).await
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ fn query(member: &str) -> Query {
     Query {
         target: rollout_core::QueryTarget::default(),
         check: None,
+        count: None,
         text: marked.replace(MEMBER_MARK, member),
         member_pattern: Some(MemberPattern { marked, value: member.to_owned() }),
     }
@@ -49,6 +50,21 @@ async fn member_that_breaks_batch_only_fails_its_own_query() {
         query_member_values(&FakePrometheus::start(script).await, 3).await,
         [Some(vec![0.0]), None, Some(vec![2.0])]
     );
+}
+
+#[tokio::test]
+async fn rejected_batch_is_not_repeated_per_member() {
+    fn reject(is_rejected: bool, query: &str) -> Result<serde_json::Value, StatusCode> {
+        if is_rejected { Err(StatusCode::UNPROCESSABLE_ENTITY) } else { Ok(member_series(query)) }
+    }
+    let too_large = FakePrometheus::start(|query| reject(query.matches('|').count() > 20, query)).await;
+    let one_broken = FakePrometheus::start(|query| reject(query.contains("m099"), query)).await;
+    let invalid = FakePrometheus::start(|query| reject(true, query)).await;
+    for (prometheus, measured, requests) in [(too_large, 100, 12), (one_broken, 99, 23), (invalid, 0, 4)] {
+        let values = query_member_values(&prometheus, 100).await;
+        let expected: Vec<_> = (0..100).map(|number| (number < measured).then(|| vec![f64::from(number)])).collect();
+        assert_eq!((values, prometheus.queries().len()), (expected, requests));
+    }
 }
 
 #[tokio::test]

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use prometheus_query::{QueryFailure, QueryOutput};
+use prometheus_query::{QueryFailure, QueryOutput, QueryRequest};
 use rollout_core::{Address, Origin};
 use tokio::time::Instant;
 
-use super::client::Source;
+use super::client::{Source, TimeLimit};
 use crate::common::metrics::QueryMetrics;
 use crate::config::SourceConfig;
 use crate::config::remote::Secrets;
@@ -99,17 +99,38 @@ impl Sources {
         at_millis: i64,
         deadline: Instant,
     ) -> QueryOutput {
-        // Only an address contains `://`, because a source name cannot contain a colon.
-        let resolved_source = if source.contains("://") {
-            self.source_for_address(source)
-        } else {
-            let named = self.by_name.load().get(source).cloned();
-            named.ok_or_else(|| QueryFailure::UnknownSource(source.to_owned()))
-        };
-        match resolved_source {
-            Ok(source) => source.query(tenant, query, at_millis, deadline).await,
+        self.query_within(source, tenant, QueryRequest { query, at_millis }, TimeLimit::Deadline(deadline)).await
+    }
+
+    pub(super) async fn query_within(
+        &self,
+        source: &str,
+        tenant: &str,
+        request: QueryRequest<'_>,
+        limit: TimeLimit,
+    ) -> QueryOutput {
+        match self.resolve(source) {
+            Ok(source) => source.query(tenant, request, limit).await,
             Err(failure) => QueryOutput::Failed(failure),
         }
+    }
+
+    /// Returns the `maxConcurrent` of a source, unless it cannot be queried.
+    pub(crate) fn max_concurrent(&self, source: &str) -> Option<usize> {
+        self.resolve(source).ok().map(|source| source.config().max_concurrent)
+    }
+
+    /// Returns whether a source has responded to no query lately, although some have waited `since` then.
+    pub(crate) fn is_silent(&self, source: &str, since: Instant) -> bool {
+        self.resolve(source).is_ok_and(|source| source.is_silent(since))
+    }
+
+    fn resolve(&self, source: &str) -> Result<Arc<Source>, QueryFailure> {
+        // Only an address contains `://`, because a source name cannot contain a colon.
+        if source.contains("://") {
+            return self.source_for_address(source);
+        }
+        self.by_name.load().get(source).cloned().ok_or_else(|| QueryFailure::UnknownSource(source.to_owned()))
     }
 }
 

@@ -1,10 +1,13 @@
 //! Metrics for Prometheus queries.
 
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
@@ -25,6 +28,8 @@ struct SourceLabels {
 pub struct QueryMetrics {
     queries: Family<QueryLabels, Counter>,
     duration: Family<SourceLabels, Histogram, fn() -> Histogram>,
+    backlog_rounds: Family<SourceLabels, Gauge>,
+    backlog_age: Family<SourceLabels, Gauge<f64, AtomicU64>>,
 }
 
 /// Returns a duration histogram from 1ms (a server on the same node) to 65s (above the longest attempt timeout).
@@ -37,6 +42,8 @@ impl Default for QueryMetrics {
         Self {
             queries: Family::default(),
             duration: Family::new_with_constructor(duration_histogram as fn() -> Histogram),
+            backlog_rounds: Family::default(),
+            backlog_age: Family::default(),
         }
     }
 }
@@ -48,6 +55,21 @@ impl QueryMetrics {
         registry.register("prometheus_queries", help, self.queries.clone());
         let help = "Duration of Prometheus queries including retries, by source";
         registry.register_with_unit("prometheus_query_duration", help, Unit::Seconds, self.duration.clone());
+        let help = "Rollouts whose due measurements wait for a source or are querying it";
+        registry.register("analysis_backlog_rollouts", help, self.backlog_rounds.clone());
+        let help = "Time for which the oldest due measurement has waited for a source or queried it";
+        registry.register_with_unit("analysis_backlog", help, Unit::Seconds, self.backlog_age.clone());
+    }
+
+    /// Replaces the number of unfinished rounds and the age of the oldest, by source.
+    pub(crate) fn set_backlog(&self, backlog: BTreeMap<&str, (u32, Duration)>) {
+        self.backlog_rounds.clear();
+        self.backlog_age.clear();
+        for (source, (rounds, age)) in backlog {
+            let labels = SourceLabels { source: source.to_owned() };
+            self.backlog_rounds.get_or_create(&labels).set(rounds.into());
+            self.backlog_age.get_or_create(&labels).set(age.as_secs_f64());
+        }
     }
 
     /// Returns the number of successful queries to a source.

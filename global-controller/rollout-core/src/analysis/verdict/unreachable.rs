@@ -1,0 +1,58 @@
+//! Decides whether the metrics of unreachable members reject a revision (rule 37).
+//!
+//! The agent may be unreachable because of the hub, or because its cluster is going down. The second must not count against the
+//! revision, so these series need more evidence than others, and never delay or advance a run.
+
+use crds::Verdict;
+
+use crate::analysis::AnalysisRun;
+use crate::analysis::series::Series;
+use crate::model::{Inputs, RolloutState};
+
+/// How long the last errors of a cluster can stay visible beyond a query's window: one scrape.
+const SCRAPE_SECONDS: i64 = 60;
+
+impl<'a> AnalysisRun<'a> {
+    /// Returns a series of an unreachable member whose failure only the revision explains.
+    pub(super) fn find_unreachable_failure(&'a self, state: &RolloutState, inputs: &'a Inputs) -> Option<Series<'a>> {
+        let mut unreachable = self.unreachable_series(state, inputs);
+        let is_storm = is_disconnection_widespread(state, inputs);
+        // The series of one metric and workload fail or pass together, so one of each is enough.
+        let mut candidates: Vec<usize> = Vec::new();
+        for (index, series) in unreachable.iter().enumerate() {
+            if series.exceeds_failure_limit()
+                && is_failing(series)
+                && (is_storm || has_outlasted_window(series))
+                && candidates.iter().all(|other| unreachable[*other].key.metric != series.key.metric)
+            {
+                candidates.push(index);
+            }
+        }
+        candidates.retain(|index| !unreachable[*index].is_outage_shared(inputs));
+        let reachable = if candidates.is_empty() { Vec::new() } else { self.series(state, inputs) };
+        let index = candidates.into_iter().find(|index| {
+            let name = &unreachable[*index].key.metric;
+            let peers = unreachable.iter().chain(&reachable).filter(|series| series.key.metric == *name);
+            2 * peers.clone().filter(|series| is_failing(series)).count() > peers.count()
+        })?;
+        Some(unreachable.swap_remove(index))
+    }
+}
+
+/// Returns whether the latest measurement failed for another reason than missing requests.
+fn is_failing(series: &Series<'_>) -> bool {
+    series.latest.is_some_and(|latest| latest.verdict == Verdict::Fail) && !series.has_lost_traffic()
+}
+
+/// Returns whether a series has failed for longer than the last errors of a cluster that went down would show.
+fn has_outlasted_window(series: &Series<'_>) -> bool {
+    let schedule = series.metric.schedule;
+    let seconds = i64::from(series.failure_count()) * i64::from(schedule.interval_seconds);
+    seconds > schedule.rate_window_seconds() + SCRAPE_SECONDS
+}
+
+/// Returns whether so many members are out of contact that the hub is a likelier cause than their clusters.
+fn is_disconnection_widespread(state: &RolloutState, inputs: &Inputs) -> bool {
+    let count = state.plan.iter().filter(|name| !inputs.is_reachable(name)).count();
+    count > 1 && 2 * count > state.plan.len()
+}
