@@ -136,10 +136,13 @@ impl QueryRunner {
             ));
         };
         match (query, &self.prometheus) {
-            (ProviderQuery::Metric(text), Some(provider)) => {
-                provider.start(&MetricQuery { text, at_millis, timeout }).await
+            (ProviderQuery::Metric(text) | ProviderQuery::Requests { by_outcome: text }, Some(provider)) => {
+                let is_by_outcome = matches!(query, ProviderQuery::Requests { .. });
+                provider.start(&MetricQuery { text, is_by_outcome, at_millis, timeout }).await
             }
-            (ProviderQuery::Metric(_), None) => QueryResult::Failed("the agent has no --prometheus-url".to_owned()),
+            (ProviderQuery::Metric(_) | ProviderQuery::Requests { .. }, None) => {
+                QueryResult::Failed("the agent has no --prometheus-url".to_owned())
+            }
             (ProviderQuery::Check(check), _) => limits::hold_responses(self.run_check(check, timeout)).await,
             (ProviderQuery::Images(target), _) => limits::hold_responses(self.read_images(target)).await,
             (ProviderQuery::Payload(query), _) => {

@@ -53,6 +53,7 @@ pub use protocol::problem::*;
 pub use protocol::report::{
     AgentInfo, AssignmentEvent, Heartbeat, Heartbeats, Leader, RegisterRequest, Report, Reports, Upload,
 };
+pub use protocol::request_outcome::RequestOutcome;
 pub use protocol::web_check::*;
 pub use v1alpha1::action::{
     ActionKind, ActionOutcome, ActionTarget, RolloutAction, RolloutActionSpec, RolloutActionStatus,

@@ -7,4 +7,5 @@ pub(crate) mod enrollment;
 pub(crate) mod member_query;
 pub(crate) mod problem;
 pub(crate) mod report;
+pub(crate) mod request_outcome;
 pub(crate) mod web_check;

@@ -77,8 +77,7 @@ fn rule_22_enforce_defaults_to_true() {
 
 #[test]
 fn member_query_wire_format_is_stable() {
-    let query_json =
-        r#"{"type":"query","assignment":{"id":"c1-1-0","atMillis":7,"timeoutMillis":15000,"queries":["up"]}}"#;
+    let query_json = r#"{"type":"query","assignment":{"id":"c1-1-0","atMillis":7,"timeoutMillis":15000,"queries":["up",{"byOutcome":"n"}]}}"#;
     let event: AssignmentEvent = serde_json::from_str(query_json).unwrap();
     assert_eq!(serde_json::to_string(&event).unwrap(), query_json);
     let response_json = r#"{"member":"m1","id":"c1-1-0","results":[{"kind":"values","is":["0.5","NaN"]},{"kind":"failed","is":"timed out"}]}"#;

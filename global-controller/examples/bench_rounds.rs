@@ -83,6 +83,7 @@ async fn measure((sources, metrics): &(Sources, QueryMetrics), members: usize, b
     let query = |template: &str, member: usize| Query {
         target: rollout_core::QueryTarget::default(),
         check: None,
+        count: None,
         text: template.replace('$', &exporter::member_name(member)),
         member_pattern: batched.then(|| member_pattern(template, member)),
     };

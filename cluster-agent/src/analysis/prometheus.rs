@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use analysis_provider::Provider;
-use crds::QueryResult;
+use crds::{QueryResult, RequestOutcome};
 use prometheus_query::{Address, QueryOutput, QueryRequest, ServerHealth, send_query, with_causes};
 use reqwest::Client;
 use reqwest::header::{HeaderMap, HeaderValue};
@@ -51,6 +51,8 @@ enum Error {
 /// An instant query.
 pub(super) struct MetricQuery<'a> {
     pub text: &'a str,
+    /// Whether the query returns requests by outcome, which are added up.
+    pub is_by_outcome: bool,
     pub at_millis: i64,
     pub timeout: Duration,
 }
@@ -78,7 +80,11 @@ impl<'q> Provider<MetricQuery<'q>> for PrometheusProvider {
         if health != ServerHealth::Healthy {
             tracing::warn!(query = query.text, ?response, "Prometheus query failed");
         }
-        to_query_result(response)
+        match response {
+            QueryOutput::Vector(series) if query.is_by_outcome => RequestOutcome::count_requests(&series),
+            QueryOutput::Scalar(_) if query.is_by_outcome => RequestOutcome::missing(),
+            _ => to_query_result(response),
+        }
     }
 }
 
@@ -183,12 +189,19 @@ mod tests {
             MemberPrometheus { url: prometheus().await, headers, token_file: Some(token_file.clone()), ca_file: None };
         let _ = rustls::crypto::ring::default_provider().install_default();
         let provider = PrometheusProvider::new(config);
-        let query = MetricQuery { text: "up", at_millis: 1_700_000_000_250, timeout: Duration::from_secs(5) };
+        let query = MetricQuery {
+            text: "up",
+            is_by_outcome: false,
+            at_millis: 1_700_000_000_250,
+            timeout: Duration::from_secs(5),
+        };
         let run = || provider.start(&query);
         let QueryResult::Failed(reason) = run().await else { unreachable!("the token is wrong") };
         assert!(reason.contains("HTTP 401"), "{reason}");
         std::fs::write(&token_file, "secret\n").unwrap();
         assert_eq!(format!("{:?}", run().await), "Values([0.5, NaN])");
+        let by_outcome = provider.start(&MetricQuery { is_by_outcome: true, ..query }).await;
+        assert!(matches!(by_outcome, QueryResult::Failed(_)), "the series have no outcome: {by_outcome:?}");
         std::fs::remove_file(&token_file).unwrap();
         let QueryResult::Failed(reason) = run().await else { unreachable!("the token file is missing") };
         assert!(reason.starts_with("the agent cannot query Prometheus: failed to read"), "{reason}");

@@ -30,6 +30,12 @@ pub struct MemberQuery {
 pub enum ProviderQuery {
     /// A query for the member's Prometheus.
     Metric(String),
+    /// A query for requests by outcome. The result is that of [`crate::RequestOutcome::count_requests`].
+    #[serde(rename_all = "camelCase")]
+    Requests {
+        /// The query.
+        by_outcome: String,
+    },
     /// A check.
     Check(Box<Check>),
     /// Reads a workload. The result is `Finished` with its images by container as JSON, which is `null` if it does not exist.

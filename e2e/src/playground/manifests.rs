@@ -126,7 +126,7 @@ impl Manifests<'_> {
         });
         values["registries"] = json!([{"url": fleet.registry.url(), "plainHttp": true}]);
         values["store"] = json!({"cluster": "playground", "etcd": {"endpoints": options.etcd_endpoints}});
-        if let Some(address) = self.prometheus_url() {
+        if let Some(address) = options.prometheus_proxy.as_deref().or(self.prometheus_url()) {
             values["prometheus"] = json!({"sources": [{"name": SOURCE, "address": address, "externalUrl": address}]});
         } else {
             values["gates"] = json!({"whenUnconfigured": GateMode::TimerOnly});

@@ -41,6 +41,8 @@ pub struct Options {
     pub nodes: u32,
     /// Adds Prometheus and simulated traffic.
     pub prometheus: bool,
+    /// Base URL at which the controllers query Prometheus, if not directly.
+    pub prometheus_proxy: Option<String>,
     /// Number of standalone Alertmanagers. The controllers send alerts to all of them.
     pub alertmanagers: usize,
     /// Webhook URLs that each Alertmanager notifies.
@@ -86,6 +88,7 @@ impl Options {
             kubeconfig_dir: false,
             nodes: 2,
             prometheus: false,
+            prometheus_proxy: None,
             alertmanagers: 0,
             alert_webhooks: Vec::new(),
             collector: None,

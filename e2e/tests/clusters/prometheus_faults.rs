@@ -29,16 +29,16 @@ enum ProxyMode {
 
 const HTML: &str = "<html>log in</html>";
 const QUERY_ERROR: &str = r#"{"status":"error","errorType":"execution","error":"many-to-many matching"}"#;
-/// The canary shares its queries with the unchanged member, so a series needs the label `cluster`.
+/// The canary shares its queries with the unchanged member, so a series needs the label `cluster`, besides `outcome`.
 const NAN: &str = r#"{"status":"success","data":{"resultType":"vector","result":[
-    {"metric":{"cluster":"member-1"},"value":[1,"NaN"]}]}}"#;
+    {"metric":{"cluster":"member-1","outcome":"success"},"value":[1,"NaN"]}]}}"#;
 const EMPTY: &str = r#"{"status":"success","data":{"resultType":"vector","result":[]}}"#;
 const TWO_SERIES: &str = r#"{"status":"success","data":{"resultType":"vector","result":[
-    {"metric":{"cluster":"member-1","a":"1"},"value":[1,"500"]},
-    {"metric":{"cluster":"member-1","a":"2"},"value":[1,"500"]}]}}"#;
+    {"metric":{"cluster":"member-1","outcome":"success","a":"1"},"value":[1,"500"]},
+    {"metric":{"cluster":"member-1","outcome":"success","a":"2"},"value":[1,"500"]}]}}"#;
 /// A partial response whose data would pass the gate.
 const PARTIAL: &str = r#"{"status":"success","data":{"resultType":"vector","result":[
-    {"metric":{"cluster":"member-1"},"value":[1,"500"]}]},
+    {"metric":{"cluster":"member-1","outcome":"success"},"value":[1,"500"]}]},
     "warnings":["store member-1-sidecar:10901 did not answer: context deadline exceeded"]}"#;
 
 /// Proxy mode, expected verdict, and expected substring of the gate's message.
@@ -48,7 +48,11 @@ const CASES: [(ProxyMode, Verdict, &str); 8] = [
     (ProxyMode::Respond { status: 200, body: HTML }, Verdict::Inconclusive, "invalid response"),
     (ProxyMode::Respond { status: 200, body: NAN }, Verdict::NoData, "not a number (NaN)"),
     (ProxyMode::Respond { status: 200, body: EMPTY }, Verdict::NoData, "no requests to Deployment shop/checkout found"),
-    (ProxyMode::Respond { status: 200, body: TWO_SERIES }, Verdict::Inconclusive, "2 series, expected 1"),
+    (
+        ProxyMode::Respond { status: 200, body: TWO_SERIES },
+        Verdict::Inconclusive,
+        "several series have outcome=success",
+    ),
     (
         ProxyMode::Respond { status: 200, body: PARTIAL },
         Verdict::Inconclusive,

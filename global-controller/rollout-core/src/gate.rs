@@ -31,7 +31,7 @@ pub use ranges::QueryRanges;
 pub use sample::{CheckProgress, GateId, QueryEvidence, Sample, SampleKey, Samples, SeriesHistory};
 pub use sequential::{DropTest, Requests};
 pub use success_rate::{RateLimits, RateTest};
-pub use template::{MEMBER_MARK, MemberPattern, Query, QueryTarget, Template, TemplateError};
+pub use template::{MEMBER_MARK, MemberPattern, Query, QueryTarget, RequestCount, Template, TemplateError};
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

@@ -13,9 +13,10 @@ pub(super) mod sources;
 use std::collections::BTreeMap;
 
 use analysis_provider::Provider;
-use crds::QueryResult;
+use crds::{QueryResult, RequestOutcome};
 use futures::future::BoxFuture;
 use prometheus_query::QueryOutput;
+use rollout_core::Query;
 
 use queries::{SourceQuery, run_queries};
 use sources::Sources;
@@ -30,16 +31,26 @@ impl<'q> Provider<SourceQuery<'q>> for Sources {
 
     fn start_all<'a>(&'a self, queries: &'a [SourceQuery<'q>]) -> BoxFuture<'a, Vec<QueryResult>> {
         fn key<'a>(one: &SourceQuery<'a>) -> (&'a str, i64, &'a str) {
-            (one.source, one.at_millis, &one.query.text)
+            (one.source, one.at_millis, one.query.sent_text())
         }
-        // The preflights of all members contain the same fleet-wide queries, which are sent once.
+        // The preflights of all members contain the same fleet-wide queries, which are sent once. So is the query
+        // that `good`, `total` and `successful` share.
         let distinct: BTreeMap<_, SourceQuery<'_>> = queries.iter().map(|one| (key(one), *one)).collect();
         Box::pin(async move {
             let outputs = run_queries(self, &distinct.values().copied().collect::<Vec<_>>()).await;
             let by_key: BTreeMap<_, QueryOutput> = distinct.into_keys().zip(outputs).collect();
-            queries.iter().filter_map(|one| by_key.get(&key(one)).cloned()).map(to_query_result).collect()
+            queries.iter().filter_map(|one| Some(read_output(one.query, by_key.get(&key(one))?))).collect()
         })
     }
+}
+
+/// Returns the result of `query`, given the output of its sent text.
+fn read_output(query: &Query, output: &QueryOutput) -> QueryResult {
+    query.select_result(match output {
+        QueryOutput::Vector(series) if query.count.is_some() => RequestOutcome::count_requests(series),
+        QueryOutput::Scalar(_) if query.count.is_some() => RequestOutcome::missing(),
+        _ => to_query_result(output.clone()),
+    })
 }
 
 /// Converts a Prometheus result to a provider's result, dropping the labels.

@@ -58,6 +58,12 @@ pub(crate) fn check_syntax(query: &str) -> Result<(), String> {
 /// Replaces each regular expression with a trivial string. The parser would compile and retain all of them without a
 /// memory limit, so each is compiled here separately, with a limit.
 fn without_regexes(query: &str) -> Result<String, String> {
+    // A selector needs at least one matcher that does not match the empty string.
+    replace_regexes(query, |regex| Ok(if matches_empty(regex)? { "\"\"" } else { "\"x\"" }.to_owned()))
+}
+
+/// Removes the comments of a query, and replaces the regular expression of each matcher, including its quotes.
+pub(crate) fn replace_regexes<E>(query: &str, mut replace: impl FnMut(&str) -> Result<String, E>) -> Result<String, E> {
     let mut rewritten = String::with_capacity(query.len());
     let mut rest = query;
     while let Some(at) = rest.find(['#', '"', '\'', '`']) {
@@ -72,8 +78,7 @@ fn without_regexes(query: &str) -> Result<String, String> {
         let is_regex = rewritten.trim_end().ends_with("=~") || rewritten.trim_end().ends_with("!~");
         match quoted {
             comment if comment.starts_with('#') => rewritten.push(' '),
-            // A selector needs at least one matcher that does not match the empty string.
-            regex if is_regex => rewritten.push_str(if matches_empty(regex)? { "\"\"" } else { "\"x\"" }),
+            regex if is_regex => rewritten.push_str(&replace(regex)?),
             string => rewritten.push_str(string),
         }
         rest = after;

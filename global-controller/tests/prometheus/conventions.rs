@@ -8,6 +8,7 @@ use global_controller::analysis::{SourceQuery, Sources, run_queries};
 use rollout_core::{Instrumentation, MEMBER_MARK, MemberPattern, Query, Template, pod_name_pattern};
 
 use super::common::{config, run_query, sources, values};
+use super::outcomes::{render, run_all};
 use super::templates::{END, start_backfilled};
 
 /// Each convention's counter, with the labels of a successful, a failed and an ignored series.
@@ -231,5 +232,8 @@ async fn evaluate(sources: &Sources, template: &Template, kind: &str, name: &str
     )
     .await;
     assert_eq!(values(&batched[0]), single);
+    if template.count().is_some() {
+        assert_eq!(run_all(sources, &[render(template, "east", "a", &pods)]).await, [format!("{single:.6?}")]);
+    }
     single
 }

@@ -8,6 +8,7 @@ mod conventions;
 mod exporter;
 mod fakes;
 mod native_histograms;
+mod outcomes;
 mod real;
 mod secrets;
 mod templates;

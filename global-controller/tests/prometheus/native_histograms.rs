@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crds::{MeasuredFrom, QueryResult};
+use crds::{MeasuredFrom, QueryResult, RequestOutcome};
 use e2e::assets::{Assets, Tool};
 use e2e::harness::{TestDir, wait_for};
 use e2e::part::{Part, Readiness};
@@ -58,14 +58,21 @@ fn encode_scrape(number: u32) -> Vec<u8> {
 }
 
 async fn evaluate(url: &str, template: &Template, at: &str) -> QueryResult {
-    let query =
-        template.as_str().replace("{{namespace}}", "a").replace("{{pods}}", "shop-0").replace("{{window}}", "60s");
+    let sent = template.count().map_or(template, |count| &count.by_outcome);
+    let query = sent.as_str().replace("{{namespace}}", "a").replace("{{pods}}", "shop-0").replace("{{window}}", "60s");
     let request =
         reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap().get(format!("{url}/api/v1/query"));
     let response: Value =
         request.query(&[("query", query.as_str()), ("time", at)]).send().await.unwrap().json().await.unwrap();
     let series = response["data"]["result"].as_array().unwrap_or_else(|| panic!("{query}: {response}"));
-    QueryResult::Values(series.iter().map(|one| one["value"][1].as_str().unwrap().parse().unwrap()).collect())
+    let parse = |one: &Value| {
+        (serde_json::from_value(one["metric"].clone()).unwrap(), one["value"][1].as_str().unwrap().parse().unwrap())
+    };
+    let series: Vec<_> = series.iter().map(parse).collect();
+    match template.count() {
+        Some(count) => count.worst.select_count(RequestOutcome::count_requests(&series)),
+        None => QueryResult::Values(series.into_iter().map(|(_, value)| value).collect()),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

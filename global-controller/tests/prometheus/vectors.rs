@@ -11,7 +11,7 @@ use super::exporter::{member_name, start_prometheus};
 
 const MEMBERS: usize = 250;
 /// Per-member query templates, with `$` for the member's name.
-const QUERIES: [&str; 17] = [
+const QUERIES: [&str; 18] = [
     r#"sum(increase(requests_total{cluster="$",code!~"5.."}[8s])) or vector(0)"#,
     r#"sum(increase(requests_total{cluster="$"}[8s]))"#,
     r#"sum(rate(requests_total{cluster="$",code=~"5.."}[8s])) / sum(rate(requests_total{cluster="$"}[8s]))"#,
@@ -26,6 +26,7 @@ const QUERIES: [&str; 17] = [
     r#"max(max_over_time(rate(requests_total{cluster="$"}[4s])[8s:2s])) > 0"#,
     r#"quantile(0.5, requests_total{cluster="$"}) * 2"#,
     r#"sum(requests_total{cluster="$",code="500"}) or sum(requests_total{cluster="$",code="200"})"#,
+    r#"sum by (class) (label_replace(requests_total{cluster="$"}, "class", "error", "code", "5.."))"#,
     // These cannot be batched, because batching would change their results.
     r#"absent(requests_total{cluster="$"})"#,
     r#"topk(1, requests_total{cluster="$"})"#,
@@ -37,6 +38,7 @@ fn query(template: &str, member: usize) -> Query {
     Query {
         target: rollout_core::QueryTarget::default(),
         check: None,
+        count: None,
         text: template.replace('$', &member_name(member)),
         member_pattern: Some(pattern),
     }
@@ -81,7 +83,7 @@ async fn rule_23_batched_queries_match_individual_queries() {
     let batched = run_queries(&sources, &requests).await;
     assert_eq!(batched.len(), requests.len());
     // Three requests per batchable query, and one per member for the others.
-    assert_eq!(metrics.success_count("central"), 14 * 3 + 3 * 250, "number of requests");
+    assert_eq!(metrics.success_count("central"), 15 * 3 + 3 * 250, "number of requests");
     let mut with_series = 0;
     for (request, batched) in requests.iter().zip(&batched) {
         let individual = sources.query(request.source, "", &request.query.text, at, Instant::now() + TIMEOUT).await;

@@ -5,13 +5,14 @@
 
 mod table;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::OnceLock;
 
-use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, PodGroup, QueryResult};
+use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, PodGroup, QueryResult, RequestOutcome};
 
 use super::serde_text::as_text;
-use crate::gate::Template;
+use crate::gate::{RequestCount, Template};
 use table::{ROWS, Row};
 
 /// All conventions. If several count a workload's requests, the earlier one is preferred, because an application knows
@@ -41,7 +42,8 @@ pub struct Instrumentation {
     is_native: bool,
 }
 
-/// The queries of one [`Instrumentation`]. Each returns at most one series.
+/// The queries of one [`Instrumentation`]. Each returns at most one series. The first three are sent as one
+/// ([`RequestCount`]).
 #[derive(Debug)]
 pub struct BuiltInQueries {
     /// Counts the requests without a server error.
@@ -98,8 +100,7 @@ impl Instrumentation {
     fn build_queries(self, from: MeasuredFrom) -> BuiltInQueries {
         let row = self.row();
         let workload = workload_matchers(from);
-        let total = [row.status.any(), row.ignored.to_owned()].join(",");
-        let successful = format!("{total},{}", row.status.successful());
+        let successful = format!("{},{},{}", row.status.any(), row.ignored, row.status.successful());
         let series = format!("{}{{{workload},{successful}}}", row.counter);
         // The range also has the pods that have been deleted since.
         let mut current_rate = format!("sum(irate({series}{DISCOVERY_RANGE}) and {series})");
@@ -112,10 +113,17 @@ impl Instrumentation {
             format!("max by (pod) (changes(kube_pod_container_status_restarts_total{{{workload}}}{WINDOW}))");
         // Without kube-state-metrics, a restart still resets the request counter.
         let resets = format!("max by (pod) (resets({}{{{workload}}}{WINDOW}))", row.counter);
+        let [good, total, successful] = self.count_requests(&workload, |name, series| {
+            // `increase` misses the first value of a series, and clients create one at the first error of each pod and route.
+            // It counts only if the pod was already scraped, or it could include errors from before the pod was ready.
+            let offset = "offset {{window}}";
+            let new = format!("({series} unless {series} {offset}) and on (pod) {name}{{{workload}}} {offset}");
+            format!("({new}) or increase({series}{WINDOW})")
+        });
         BuiltInQueries {
-            good: self.count_requests(&workload, &format!("{total},{}", row.status.good())),
-            total: self.count_requests(&workload, &total),
-            successful: self.count_requests(&workload, &successful),
+            good,
+            total,
+            successful,
             current_rate: Template::builtin(&current_rate),
             duration: Template::builtin(&self.mean_duration(from, WINDOW)),
             timed: Template::builtin(&self.sum_histogram("count", from, WINDOW)),
@@ -123,21 +131,43 @@ impl Instrumentation {
         }
     }
 
-    fn count_requests(self, workload: &str, matchers: &str) -> Template {
+    /// Returns `good`, `total` and `successful`. `increase` returns the requests of each series, given the name of a
+    /// metric and a selector for it.
+    fn count_requests(self, workload: &str, increase: impl Fn(&str, &str) -> String) -> [Template; 3] {
         let row = self.row();
-        let increase = |name: &str| {
-            let series = format!("{name}{{{workload},{matchers}}}");
-            // `increase` misses the first value of a series, and clients create one at the first error of each pod and route.
-            // It counts only if the pod was already scraped, or it could include errors from before the pod was ready.
-            let offset = "offset {{window}}";
-            let new = format!("({series} unless {series} {offset}) and on (pod) {name}{{{workload}}} {offset}");
-            format!("({new}) or increase({series}{WINDOW})")
+        let build = |matchers: &str, sum: &dyn Fn(&str, &str) -> String| {
+            let matchers = format!("{{{workload},{},{}{matchers}}}", row.status.any(), row.ignored);
+            let requests = |name: &str| increase(name, &format!("{name}{matchers}"));
+            let classic = sum(&requests(row.counter), RequestOutcome::LABEL);
+            if !(self.is_native && row.counts_with_histogram()) {
+                return Template::builtin(&classic);
+            }
+            let native = sum(&format!("histogram_count({})", requests(row.histogram)), RequestOutcome::NATIVE_LABEL);
+            Template::builtin(&format!("{classic} or {native}"))
         };
-        let classic = format!("sum({})", increase(row.counter));
-        if self.is_native && row.counts_with_histogram() {
-            return Template::builtin(&format!("{classic} or sum(histogram_count({}))", increase(row.histogram)));
+        let by_outcome = build("", &|requests, label| self.sum_by_outcome(requests, label));
+        let count = |matchers: &str, worst| {
+            let shown = build(matchers, &|requests, _| format!("sum({requests})"));
+            shown.with_count(RequestCount { by_outcome: by_outcome.clone(), worst })
+        };
+        [
+            count(&format!(",{}", row.status.good()), RequestOutcome::ClientError),
+            count("", RequestOutcome::ServerError),
+            count(&format!(",{}", row.status.successful()), RequestOutcome::Success),
+        ]
+    }
+
+    /// Returns the sums of `requests` with their outcome in `label`. They are at most three series, however many status
+    /// codes a workload reports.
+    fn sum_by_outcome(self, requests: &str, label: &str) -> String {
+        let outcomes = self.row().status.outcomes();
+        let status_labels: BTreeSet<&str> = outcomes.iter().map(|(_, status_label, _)| *status_label).collect();
+        let mut query = format!("sum by ({}) ({requests})", Vec::from_iter(status_labels).join(", "));
+        for (outcome, status_label, regex) in outcomes {
+            query =
+                format!(r#"label_replace({query}, "{label}", "{}", "{status_label}", "{regex}")"#, outcome.as_str());
         }
-        Template::builtin(&classic)
+        format!("sum by ({label}) ({query})")
     }
 
     /// Returns the increase of the histogram's `sum` or `count`, without requests that are known to have failed. Errors
@@ -166,19 +196,10 @@ impl Instrumentation {
 
     /// Returns `good`, `total`, `successful` and `duration` for the `seconds` that ended `offset_seconds` ago.
     pub fn earlier_queries(self, from: MeasuredFrom, seconds: i64, offset_seconds: i64) -> [Template; 4] {
-        let Row { counter, histogram, status, ignored, .. } = self.row();
         let range = format!("[{seconds}s] offset {offset_seconds}s");
-        let count = |codes: &str| {
-            let series = format!("{{{},{},{ignored}{codes}}}{range}", workload_matchers(from), status.any());
-            let classic = format!("sum(increase({counter}{series}))");
-            if self.is_native && self.row().counts_with_histogram() {
-                return format!("{classic} or sum(histogram_count(increase({histogram}{series})))");
-            }
-            classic
-        };
-        let good = count(&format!(",{}", status.good()));
-        let successful = count(&format!(",{}", status.successful()));
-        [good, count(""), successful, self.mean_duration(from, &range)].map(|query| Template::builtin(&query))
+        let [good, total, successful] =
+            self.count_requests(&workload_matchers(from), |_, series| format!("increase({series}{range})"));
+        [good, total, successful, Template::builtin(&self.mean_duration(from, &range))]
     }
 
     /// Returns the queries that find a workload's instrumentation, in one convention or in all. [`Self::discover`] reads

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 
-use crds::Check;
+use crds::{Check, QueryResult, RequestOutcome};
 
 use super::reads::requires_series;
 use super::serde_text::as_text;
@@ -39,14 +39,39 @@ pub struct Query {
     pub check: Option<Box<Check>>,
     /// The text of a metric query, or the description of a check.
     pub text: String,
-    /// The member that the query selects. `None` if no placeholder identifies a member, or if several different ones
-    /// do.
+    /// The query that is sent instead of `text`, which is then only shown to users. Both have the same result.
+    pub count: Option<RequestCount<String>>,
+    /// The member that the sent query selects. `None` if no placeholder identifies a member, or if several different
+    /// ones do.
     pub member_pattern: Option<MemberPattern>,
+}
+
+/// A count of requests as a part of one query for all outcomes, so that Prometheus reads the series once for `good`,
+/// `total` and `successful`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestCount<T> {
+    /// The query for the requests by outcome.
+    pub by_outcome: T,
+    /// The worst outcome that counts.
+    pub worst: RequestOutcome,
 }
 
 impl Query {
     pub(crate) fn of_check(target: QueryTarget, check: Check) -> Self {
-        Self { target, text: check.spec.describe(), check: Some(Box::new(check)), member_pattern: None }
+        Self { target, text: check.spec.describe(), check: Some(Box::new(check)), ..Self::default() }
+    }
+
+    /// Returns the text to send to Prometheus.
+    pub fn sent_text(&self) -> &str {
+        self.count.as_ref().map_or(&self.text, |count| &count.by_outcome)
+    }
+
+    /// Returns this query's part of the result of [`Self::sent_text`].
+    pub fn select_result(&self, result: QueryResult) -> QueryResult {
+        match &self.count {
+            Some(count) => count.worst.select_count(result),
+            None => result,
+        }
     }
 }
 
@@ -70,11 +95,19 @@ enum MemberForm {
 }
 
 /// PromQL with `{{name}}` placeholders.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub struct Template {
     /// The source text. Templates with equal text are equal.
     text: String,
     parts: Vec<Part>,
+    /// Set for the built-in queries that count requests. It is not stored.
+    count: Option<Box<RequestCount<Self>>>,
+}
+
+impl PartialEq for Template {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -178,7 +211,7 @@ impl std::str::FromStr for Template {
             rest = after;
         }
         parts.push(Part::Text(rest.to_owned()));
-        Ok(Self { text: text.to_owned(), parts })
+        Ok(Self { text: text.to_owned(), parts, count: None })
     }
 }
 
@@ -275,8 +308,18 @@ impl Template {
 
     /// Parses a built-in template. If parsing fails, the text is used unchanged as the query.
     pub(crate) fn builtin(text: &str) -> Self {
-        let literal = || Self { text: text.to_owned(), parts: vec![Part::Text(text.to_owned())] };
+        let literal = || Self { text: text.to_owned(), parts: vec![Part::Text(text.to_owned())], count: None };
         text.parse().unwrap_or_else(|_| literal())
+    }
+
+    /// Returns the template with another way to get its result.
+    pub(crate) fn with_count(self, count: RequestCount<Self>) -> Self {
+        Self { count: Some(Box::new(count)), ..self }
+    }
+
+    /// Returns the query that is sent instead of this one, if there is one.
+    pub fn count(&self) -> Option<&RequestCount<Self>> {
+        self.count.as_deref()
     }
 
     /// Returns the source text of the template.
@@ -341,7 +384,11 @@ impl Template {
         }
         let strip =
             |part: &Part| if let Part::Text(text) = part { Part::Text(remove_fallbacks(text)) } else { part.clone() };
-        Cow::Owned(Self { text: remove_fallbacks(&self.text), parts: self.parts.iter().map(strip).collect() })
+        Cow::Owned(Self {
+            text: remove_fallbacks(&self.text),
+            parts: self.parts.iter().map(strip).collect(),
+            count: None,
+        })
     }
 
     /// Removes fallbacks from the end until the result depends on a series, so that a mistyped selector has no data
@@ -408,11 +455,15 @@ impl Template {
         if let Some(unresolved) = self.find_unresolved(values) {
             return Err(unresolved);
         }
-        let member_pattern = self.member_placeholder().map(|placeholder| MemberPattern {
-            marked: self.substitute(values, MemberForm::Mark),
+        let sent = self.count().map_or(self, |count| &count.by_outcome);
+        let member_pattern = sent.member_placeholder().map(|placeholder| MemberPattern {
+            marked: sent.substitute(values, MemberForm::Mark),
             value: placeholder.value_in(values).map_or_else(String::new, str::to_owned),
         });
-        Ok(Query { text: self.substitute(values, MemberForm::Value), member_pattern, ..Query::default() })
+        let count = self
+            .count()
+            .map(|count| RequestCount { by_outcome: sent.substitute(values, MemberForm::Value), worst: count.worst });
+        Ok(Query { text: self.substitute(values, MemberForm::Value), count, member_pattern, ..Query::default() })
     }
 
     /// Returns the placeholder that identifies the member, if there is exactly one distinct such placeholder.
@@ -435,6 +486,8 @@ impl Template {
                 part => push_escaped(&mut query, part.value_in(values).unwrap_or("label")),
             }
         }
+        // A round keeps the queries of all members, and a string that has grown has twice the capacity.
+        query.shrink_to_fit();
         query
     }
 }

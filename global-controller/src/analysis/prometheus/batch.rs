@@ -79,11 +79,12 @@ impl BatchQuery {
     /// Rewrites `query_template`, which contains [`MEMBER_MARK`] in place of the member, to cover all the given label
     /// values. Returns `None` if the query must run once per member.
     pub(super) fn build(query_template: &str, values: &[&str]) -> Option<Self> {
-        let values_regex = values_regex(values)?;
+        let mut regexes = Regexes(vec![format!("\"{}\"", values_regex(values)?)]);
+        let template = regexes.extract(query_template)?;
         // A source's language can change during a run, so validation may not have bounded this query.
-        promql::check_syntax(query_template).ok()?;
-        let (expression, fallback) = split_fallback(parser::parse(query_template).ok()?);
-        let mut rewriter = Rewriter { values_regex, member_label: None };
+        promql::check_syntax(&template).ok()?;
+        let (expression, fallback) = split_fallback(parser::parse(&template).ok()?);
+        let mut rewriter = Rewriter { member_label: None };
         let (rewritten, shape) = rewriter.rewrite_expression(expression)?;
         let label = rewriter.member_label?;
         // Next to a labeled series, the `or vector(…)` fallback would be an additional series.
@@ -95,7 +96,7 @@ impl BatchQuery {
         // Only use a query that survives a round trip through the parser unchanged.
         let round_trips =
             !query.contains(MEMBER_MARK) && parser::parse(&query).is_ok_and(|reparsed| reparsed == rewritten);
-        round_trips.then_some(Self { query, label, fallback })
+        round_trips.then_some(Self { query: regexes.restore(&query)?, label, fallback })
     }
 
     /// Splits the result by the member label and removes that label. Members without series have no entry.
@@ -105,12 +106,42 @@ impl BatchQuery {
             let name = labels.remove(&self.label).unwrap_or_default();
             parts.entry(name).or_default().push((labels, value));
         }
+        // Without the member label, the series can have another order.
+        for part in parts.values_mut() {
+            part.sort_by(|left, right| left.0.cmp(&right.0));
+        }
         parts
     }
 
     /// Returns the result for a member without series.
     pub(super) fn empty_result(&self) -> Vec<(Labels, f64)> {
         self.fallback.map(|number| (Labels::new(), number)).into_iter().collect()
+    }
+}
+
+/// The quoted regular expressions of a query, in which their indices stand for them. The parser compiles every one that it
+/// reads, which for 100 members takes far longer than the rest of a round.
+struct Regexes(Vec<String>);
+
+impl Regexes {
+    /// The index of the regular expression that matches the members.
+    const MEMBERS: &str = "0";
+
+    /// Returns the query with indices. `None` if a regular expression selects the member, which cannot be batched.
+    fn extract(&mut self, query: &str) -> Option<String> {
+        let to_index = |regex: &str| {
+            if regex.contains(MEMBER_MARK) {
+                return Err(());
+            }
+            self.0.push(regex.to_owned());
+            Ok(format!("\"{}\"", self.0.len() - 1))
+        };
+        promql::replace_regexes(query, to_index).ok()
+    }
+
+    fn restore(&self, query: &str) -> Option<String> {
+        let find = |index: &str| self.0.get(index.trim_matches('"').parse::<usize>().ok()?).cloned();
+        promql::replace_regexes(query, |index| find(index).ok_or(())).ok()
     }
 }
 
@@ -181,7 +212,6 @@ enum Shape {
 const SELECTOR_SHAPE: Shape = Shape::Series { is_single: false, has_member_label: true };
 
 struct Rewriter {
-    values_regex: String,
     /// The member label, once a selector has identified it.
     member_label: Option<String>,
 }
@@ -240,7 +270,7 @@ impl Rewriter {
             return None;
         }
         *member_matcher =
-            Matcher::new_matcher(T_EQL_REGEX, member_matcher.name.clone(), self.values_regex.clone()).ok()?;
+            Matcher::new_matcher(T_EQL_REGEX, member_matcher.name.clone(), Regexes::MEMBERS.to_owned()).ok()?;
         self.member_label = Some(member_matcher.name.clone());
         // Sort as the printer does, so that the round-trip comparison succeeds.
         selector.matchers.matchers.sort_by_cached_key(ToString::to_string);
@@ -250,6 +280,9 @@ impl Rewriter {
     fn rewrite_call(&mut self, mut call: Call) -> Option<(Expr, Shape)> {
         if matches!(call.func.name, "time" | "pi") {
             return Some((Expr::Call(call), Shape::Scalar));
+        }
+        if call.func.name == "label_replace" {
+            return self.rewrite_label_replace(call);
         }
         if !LABEL_PRESERVING_FUNCTIONS.contains(&call.func.name) {
             return None;
@@ -263,6 +296,21 @@ impl Rewriter {
             *argument = expression;
         }
         Some((Expr::Call(call), vector_shape?))
+    }
+
+    /// Rewrites a `label_replace` that neither writes nor reads the member label.
+    fn rewrite_label_replace(&mut self, mut call: Call) -> Option<(Expr, Shape)> {
+        let [vector, destination, _, source, _] = call.args.args.as_mut_slice() else { return None };
+        let (rewritten, Shape::Series { has_member_label, .. }) = self.rewrite_boxed((**vector).clone())? else {
+            return None;
+        };
+        let label = self.member_label.as_ref()?;
+        let is_other_label = |name: &Expr| matches!(name, Expr::StringLiteral(name) if name.val != *label);
+        if !is_other_label(destination) || !is_other_label(source) {
+            return None;
+        }
+        *vector = rewritten;
+        Some((Expr::Call(call), Shape::Series { is_single: false, has_member_label }))
     }
 
     fn rewrite_aggregate(&mut self, aggregate: AggregateExpr) -> Option<(Expr, Shape)> {
@@ -366,6 +414,7 @@ mod tests {
     }
 
     fn assert_batched(template: &Template) {
+        let template = template.count().map_or(template, |count| &count.by_outcome);
         let text = template.as_str().replace("{{cluster}}", MEMBER_MARK).replace("{{namespace}}", "shop");
         let text = text.replace("{{pods}}", "shop-[0-9]+").replace("{{window}}", "120s");
         assert!(query(&text).is_some(), "{text}: syntax check returned {:?}", promql::check_syntax(&text));
@@ -377,12 +426,22 @@ mod tests {
             assert_batched(template);
         }
         for instrumentation in Instrumentation::all() {
-            let BuiltInQueries { good, total, successful, current_rate, duration, timed, restarts } =
+            let BuiltInQueries { total, current_rate, duration, timed, restarts, .. } =
                 instrumentation.queries(MeasuredFrom::Hub);
             let slowdown = instrumentation.slowdown_query(MeasuredFrom::Hub, 600, 300);
-            for template in [good, total, successful, current_rate, duration, timed, restarts, &slowdown] {
+            for template in [total, current_rate, duration, timed, restarts, &slowdown] {
                 assert_batched(template);
             }
+            assert_batched(&instrumentation.earlier_queries(MeasuredFrom::Hub, 600, 300)[0]);
+        }
+    }
+
+    #[test]
+    fn regular_expressions_are_copied_without_being_compiled() {
+        // The first would exceed the parser's memory limit, and the others look like indices.
+        for regex in [r#""\\pL{900}""#, r#""0""#, "'1'", r#"`a\.b"`"#] {
+            let batched = query(&format!(r#"sum(n{{c="$",d="0",e=~ {regex}}}) # e=~"x""#));
+            assert_eq!(batched, Some(format!(r#"sum by (c) (n{{c=~"a|b[.]c",d="0",e=~{regex}}})"#)));
         }
     }
 
@@ -436,6 +495,9 @@ mod tests {
             r#"sum without (c) (n{c="$"})"#,
             r#"n{c="$"} / ignoring (c) m{c="$"}"#,
             r#"label_replace(n{c="$"}, "c", "z", "", "")"#,
+            r#"label_replace(sum(n{c="$"}), "d", "z", "c", ".+")"#,
+            r#"label_replace(n{c="$"}, "d", "$", "", "")"#,
+            r#"label_replace(sum(n{c="$"}), "d", "z", "", "") or vector(0)"#,
             // Next to labeled series the fallback is an extra series. Nested, it applies to some members but not
             // others.
             r#"n{c="$"} or vector(0)"#,

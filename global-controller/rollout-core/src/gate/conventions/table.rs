@@ -2,6 +2,7 @@
 //! to `global-controller/tests/prometheus/instrumentations`.
 
 use crds::MetricConvention::{self, Grpc, Istio, Linkerd, Micrometer, OpenTelemetry, Prometheus};
+use crds::RequestOutcome::{self, ClientError, ServerError, Success};
 
 /// How one kind of instrumentation counts and times requests.
 #[derive(Clone, Copy)]
@@ -162,6 +163,31 @@ impl Status {
             Self::LinkerdClassification => {
                 r#"classification!="failure",status_code!~"[45]..",grpc_status=~"0?""#.to_owned()
             }
+        }
+    }
+
+    /// Returns the outcomes of requests, each with a label and a regular expression for its value. The last match
+    /// applies. It must agree with [`Self::good`] and [`Self::successful`].
+    pub fn outcomes(self) -> Vec<(RequestOutcome, &'static str, &'static str)> {
+        let label = self.label();
+        match self {
+            Self::Http(_) => vec![(Success, label, ".*"), (ClientError, label, "4.."), (ServerError, label, "5..")],
+            Self::Grpc(_) => {
+                vec![(ClientError, label, ".*"), (Success, label, "(?i)0|ok"), (ServerError, label, GRPC_SERVER_ERRORS)]
+            }
+            Self::IstioResponse => vec![
+                (ClientError, label, ".*"),
+                (Success, "grpc_response_status", "0?"),
+                (ClientError, label, "4.."),
+                (ServerError, label, "5.."),
+                (ServerError, "grpc_response_status", GRPC_SERVER_ERRORS),
+            ],
+            Self::LinkerdClassification => vec![
+                (ClientError, label, ".*"),
+                (Success, "grpc_status", "0?"),
+                (ClientError, "status_code", "[45].."),
+                (ServerError, label, "failure"),
+            ],
         }
     }
 
