@@ -1,6 +1,6 @@
 //! The default gate on a Prometheus with half the capacity that the gates need.
 //!
-//! A proxy first counts the queries of one interval. It then serves half as many, by limiting its concurrency and adding
+//! A proxy first counts the queries of one round. It then serves half of what all gates need, by limiting its concurrency and adding
 //! latency. It recognizes a round by the workload in a query and the evaluation time.
 
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -32,7 +32,9 @@ const MEMBERS: NonZeroUsize = NonZeroUsize::new(10).unwrap();
 const CONCURRENCY: usize = 8;
 /// The default measurement interval.
 const INTERVAL: Duration = Duration::from_secs(30);
-const OVERLOAD_DURATION: Duration = Duration::from_secs(140);
+const OVERLOAD_DURATION: Duration = Duration::from_secs(130);
+/// The workload whose round is counted while the others start. It has traffic before its first rollout.
+const PROBE: &str = "checkout";
 /// A version at which 10% of the requests fail.
 const BAD_VERSION: &str = "v3-e100";
 
@@ -80,7 +82,11 @@ async fn start_proxy(fleet: &Fleet) -> Result<Arc<Proxy>> {
 async fn forward(State(proxy): State<Arc<Proxy>>, form: String) -> Result<(StatusCode, String), StatusCode> {
     let url = reqwest::Url::parse(&format!("http://form/?{form}")).unwrap();
     let time = url.query_pairs().find(|(name, _)| name == "time").unwrap_or_default().1.into_owned();
-    let workload = (0..ROLLOUTS.get()).map(service_name).find(|name| form.contains(name)).unwrap_or_default();
+    let workload = (0..ROLLOUTS.get())
+        .map(service_name)
+        .chain([PROBE.to_owned()])
+        .find(|name| form.contains(name))
+        .unwrap_or_default();
     let key = (workload, time);
     proxy.rounds.lock().entry(key.clone()).or_insert(Round { started_at: Instant::now(), answered: 0 });
     let _permit = proxy.permits.acquire().await;
@@ -94,8 +100,11 @@ async fn forward(State(proxy): State<Arc<Proxy>>, form: String) -> Result<(Statu
     Ok((status, body))
 }
 
-/// Puts all services into a long pause, and lets the proxy record one round of each.
+/// Puts all services into a long pause, and lets the proxy record a round of the probe.
 async fn open_gates(fleet: &Fleet, proxy: &Proxy) -> Result<()> {
+    release(fleet, PROBE, "v2").await?;
+    fleet.wait_for_phase(PROBE, Phase::Verifying).await?;
+    proxy.rounds.lock().clear();
     // The first version creates the workloads, whose traffic is the baseline.
     fleet.apply_services("v1").await?;
     fleet.wait_for_services("v1").await?;
@@ -105,10 +114,16 @@ async fn open_gates(fleet: &Fleet, proxy: &Proxy) -> Result<()> {
     for index in 0..ROLLOUTS.get() {
         fleet.wait_for_phase(&service_name(index), Phase::Verifying).await?;
     }
-    proxy.rounds.lock().clear();
-    fleet.waiting_for.replace("the first round".to_owned());
-    sleep(INTERVAL + Duration::from_secs(1)).await;
+    fleet.wait_for_count("a round of the probe", 1, || count_per_round(proxy)).await;
     Ok(())
+}
+
+/// Returns the number of queries in a finished round of the probe, or 0 before the first.
+fn count_per_round(proxy: &Proxy) -> usize {
+    let rounds = proxy.rounds.lock();
+    let finished =
+        rounds.iter().filter(|((workload, _), round)| workload == PROBE && round.started_at.elapsed().as_secs() > 1);
+    finished.map(|(_, round)| round.answered).max().unwrap_or(0)
 }
 
 async fn release(fleet: &Fleet, name: &str, version: &str) -> Result<()> {
@@ -119,7 +134,7 @@ async fn release(fleet: &Fleet, name: &str, version: &str) -> Result<()> {
 
 /// Halves the capacity just after a bad release has reached its members, and just before a good one needs its preflight.
 async fn overload(fleet: &Fleet, proxy: &Proxy) -> Result<()> {
-    let per_round = proxy.rounds.lock().values().map(|round| round.answered).max().context("the proxy got no query")?;
+    let per_round = count_per_round(proxy);
     let needed = (per_round * ROLLOUTS.get()) as f64 / INTERVAL.as_secs_f64();
     let latency = Duration::from_secs_f64(CONCURRENCY as f64 / (needed / 2.0));
     let capacity = format!("{CONCURRENCY} at a time, {:.1} s each", latency.as_secs_f64());
@@ -139,9 +154,9 @@ async fn overload(fleet: &Fleet, proxy: &Proxy) -> Result<()> {
     let mut updated_after = None;
     fleet.waiting_for.replace("the end of the overload".to_owned());
     while started.elapsed() < OVERLOAD_DURATION {
-        sleep(Duration::from_secs(1)).await;
-        // By then, every gate has a round due.
-        if released_at.is_none() && started.elapsed() > INTERVAL {
+        sleep(Duration::from_secs(2)).await;
+        // By then, the first rounds are waiting.
+        if released_at.is_none() && started.elapsed() > INTERVAL * 2 / 3 {
             release(fleet, &good, "v3").await?;
             released_at = Some(Instant::now());
         }
@@ -160,7 +175,7 @@ async fn overload(fleet: &Fleet, proxy: &Proxy) -> Result<()> {
     let count =
         |label| sum(&after, "prometheus_queries_total", label) - sum(&before, "prometheus_queries_total", label);
     print_row("overload: queries that succeed", format!("{} of {}; {}", count("\"ok\""), count(""), meter.read()));
-    print_rounds(proxy, per_round, &[bad, good]);
+    print_rounds(proxy, per_round, &[bad, good, PROBE.to_owned()]);
     let describe =
         |after: Option<Duration>| after.map_or("no".to_owned(), |after| format!("after {} s", after.as_secs()));
     print_row("overload: bad release rolled back", describe(rolled_back_after));
@@ -184,7 +199,7 @@ fn print_rounds(proxy: &Proxy, per_round: usize, excluded: &[String]) {
         }
     }
     let count: usize = complete.values().map(Vec::len).sum();
-    let never = ROLLOUTS.get() - excluded.len() - complete.len();
+    let never = ROLLOUTS.get() + 1 - excluded.len() - complete.len();
     print_row("overload: rounds that complete", format!("{count} of {total} sent; {never} rollouts had none"));
     let mut gaps: Vec<_> = complete.values().flat_map(|starts| starts.windows(2).map(|two| two[1] - two[0])).collect();
     gaps.sort();
