@@ -126,8 +126,6 @@ pub async fn restart(fleet: &Fleet) -> Result<()> {
     let fakes = Meter::start(|| vec![std::process::id()]);
     let (meter, killed_at, controllers) = (fleet.meter(), Instant::now(), playground.controllers());
     try_join_all(controllers.iter().map(|(id, _)| playground.kill_part(id))).await?;
-    let members = fleet.arguments.members.get();
-    fleet.wait_for_count("a fake to disconnect", 1, || members.saturating_sub(fleet.ledger().connected())).await;
     let start = async {
         fleet.waiting_for.replace("the replicas to be ready".to_owned());
         try_join_all(controllers.iter().map(|(id, _)| playground.start_part(id))).await?;
@@ -136,7 +134,10 @@ pub async fn restart(fleet: &Fleet) -> Result<()> {
         anyhow::Ok(())
     };
     let reconnect = async {
-        fleet.wait_for_count("fakes to connect", members.div_ceil(2), || fleet.ledger().connected()).await;
+        let members = fleet.arguments.members.get();
+        let connected = || fleet.ledger().connected();
+        fleet.wait_for_count("fakes to disconnect", members / 2 + 1, || members.saturating_sub(connected())).await;
+        fleet.wait_for_count("fakes to connect", members.div_ceil(2), connected).await;
         print_row("restart: half of the members connected", meter.read());
         fleet.wait_until_connected().await;
         print_row("restart: all members connected", meter.read());
