@@ -79,6 +79,8 @@ struct ScopeState {
 #[derive(Debug, Default)]
 pub struct WatchRegistry {
     scopes: Mutex<BTreeMap<WatchScope, ScopeState>>,
+    /// The scopes that show the health of a recent update.
+    urgent: Mutex<BTreeSet<WatchScope>>,
     added: Notify,
 }
 
@@ -145,9 +147,21 @@ impl WatchRegistry {
         self.scopes.lock().keys().cloned().collect()
     }
 
-    /// Returns the number of scopes.
-    pub fn count(&self) -> usize {
-        self.scopes.lock().len()
+    /// Makes the scopes with the workloads and pods of these rollouts the urgent ones.
+    pub fn set_urgent(&self, rollouts: &BTreeSet<String>) {
+        let scopes = self.scopes.lock();
+        let urgent = scopes.iter().filter(|(scope, state)| {
+            (scope.has_workloads() || scope.kind == "Pod")
+                && state.reads.keys().any(|(_, rollout)| rollouts.contains(&**rollout))
+        });
+        *self.urgent.lock() = urgent.map(|(scope, _)| scope.clone()).collect();
+    }
+
+    /// Returns the number of scopes with which this one shares a request rate: the urgent ones if it is urgent, or else all.
+    pub fn count_peers(&self, scope: &WatchScope) -> usize {
+        let all = self.scopes.lock().len();
+        let urgent = self.urgent.lock();
+        if urgent.contains(scope) { urgent.len() } else { all }
     }
 
     /// Removes the scopes that no rollout reads.
@@ -308,7 +322,7 @@ mod tests {
         for (rollout, remaining) in [("a", 1), ("b", 0)] {
             registry.forget(rollout);
             registry.prune();
-            assert_eq!(registry.count(), remaining);
+            assert_eq!(registry.all().len(), remaining);
         }
     }
 

@@ -19,8 +19,10 @@ pub const GATE_PAUSE: u32 = 60;
 pub const LONG_PAUSE: u32 = 86_400;
 const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+pub const SERVICE_PREFIX: &str = "service-";
+
 pub fn service_name(index: usize) -> String {
-    format!("service-{:03}", index + 1)
+    format!("{SERVICE_PREFIX}{:03}", index + 1)
 }
 
 /// Returns a spec with only a payload: an image, or `manifests` objects of about 1 kB.
@@ -77,18 +79,19 @@ impl Fleet {
 
     /// Applies all services with a pause of `pause` seconds.
     pub async fn apply_gated_services(&self, version: &str, analysis: Option<&Value>, pause: u32) -> Result<()> {
+        for_each_index(self.arguments.rollouts.get(), |index| self.apply_service(index, version, analysis, pause)).await
+    }
+
+    pub async fn apply_service(&self, index: usize, version: &str, analysis: Option<&Value>, pause: u32) -> Result<()> {
         let (members, selected) = (self.arguments.members.get(), self.arguments.selected());
-        for_each_index(self.arguments.rollouts.get(), |index| async move {
-            let (name, group) = (service_name(index), (index % (members / selected)).to_string());
-            let labels = if selected < members { json!({"group": group}) } else { json!({"fake": "true"}) };
-            let mut spec = payload(&name, version, self.arguments.manifests);
-            spec["clusterSelector"] = json!({"matchLabels": labels});
-            if let Some(analysis) = analysis {
-                spec["analysis"] = analysis.clone();
-            }
-            self.apply(&name, spec, pause).await
-        })
-        .await
+        let (name, group) = (service_name(index), (index % (members / selected)).to_string());
+        let labels = if selected < members { json!({"group": group}) } else { json!({"fake": "true"}) };
+        let mut spec = payload(&name, version, self.arguments.manifests);
+        spec["clusterSelector"] = json!({"matchLabels": labels});
+        if let Some(analysis) = analysis {
+            spec["analysis"] = analysis.clone();
+        }
+        self.apply(&name, spec, pause).await
     }
 
     /// Applies a probe and waits until its member has the version.
@@ -136,19 +139,21 @@ impl Fleet {
         Ok(())
     }
 
-    /// Waits until the status shows a phase for the current spec and for the latest run that the fakes have seen.
     pub async fn wait_for_phase(&self, name: &str, phase: Phase) -> Result<()> {
-        loop {
-            let object = self.rollouts().get(name).await?;
-            let status = object.status.unwrap_or_default();
-            let is_current = Some(status.observed_generation) == object.metadata.generation
-                && self.ledger().latest_run(name).is_none_or(|run| run.rollout.run <= status.run);
-            if is_current && status.phase == Some(phase) {
-                return Ok(());
-            }
-            let reason = status.waiting_on.map(|waiting| waiting.message).unwrap_or_default();
-            self.waiting_for.replace(format!("{name} to be {phase:?} (phase {:?}: {reason})", status.phase));
+        while !self.has_phase(name, phase).await? {
             tokio::time::sleep(STATUS_POLL_INTERVAL).await;
         }
+        Ok(())
+    }
+
+    /// Returns whether the status shows a phase for the current spec and for the latest run that the fakes have seen.
+    pub async fn has_phase(&self, name: &str, phase: Phase) -> Result<bool> {
+        let object = self.rollouts().get(name).await?;
+        let status = object.status.unwrap_or_default();
+        let is_current = Some(status.observed_generation) == object.metadata.generation
+            && self.ledger().latest_run(name).is_none_or(|run| run.rollout.run <= status.run);
+        let reason = status.waiting_on.map(|waiting| waiting.message).unwrap_or_default();
+        self.waiting_for.replace(format!("{name} to be {phase:?} (phase {:?}: {reason})", status.phase));
+        Ok(is_current && status.phase == Some(phase))
     }
 }

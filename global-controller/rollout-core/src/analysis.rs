@@ -32,7 +32,7 @@ pub(crate) mod window;
 use crds::{GateMode, Payload};
 
 use crate::common::TimeDelta;
-use crate::gate::{Address, Analysis, GateSettings};
+use crate::gate::{Address, Analysis, GateSettings, Samples};
 use crate::model::{Pipeline, Rollout, RolloutState, Run, TemplateProblem, targets_of};
 
 pub(crate) use control_group::MAX_COMPARED;
@@ -169,6 +169,18 @@ pub fn is_measured(state: &RolloutState) -> bool {
         || state.measured_runs().any(|run| {
             !AnalysisRun::of_stages(run).is_empty() || (run.gating.gate.is_some() && state.has_waiting_members())
         })
+}
+
+/// Returns whether a rollout that is not measured has samples to delete or checks to cancel. What remains afterward are the
+/// baselines, and the images of the members that no run has reached.
+pub fn needs_cleanup(state: &RolloutState, samples: &Samples) -> bool {
+    let has_finished = state.runs.iter().all(Run::is_finished);
+    samples.iter().any(|(key, sample)| match key.metric.as_str() {
+        _ if sample.check.is_some() => true,
+        baselines::PREFLIGHT_SERIES => false,
+        live_images::SERIES => has_finished && key.member.as_ref().is_some_and(|one| state.members.contains_key(one)),
+        _ => has_finished,
+    })
 }
 
 /// Returns how a pause ends in a run that has no gate.

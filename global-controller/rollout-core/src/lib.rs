@@ -61,7 +61,7 @@ pub use analysis::live_images::{ImageLookup, image_lookups, unreached_images};
 pub use analysis::preflight::Finding;
 pub use analysis::request::{DueMeasurements, MeasurementRequest};
 pub use analysis::schedule::measurements_due;
-pub use analysis::{MissingSource, SourceKind, is_measured};
+pub use analysis::{MissingSource, SourceKind, is_measured, needs_cleanup};
 pub use common::*;
 pub use decide::{Decider, decide};
 pub use gate::*;

@@ -20,8 +20,8 @@ pub(crate) const ENROLLMENT_ANNOTATION: &str = "rollout.example.com/enrolled-at"
 
 /// The first byte of a compressed value, followed by the size and an LZ4 block. JSON never starts with it.
 const COMPRESSED: u8 = 0;
-/// Typical records, which let LZ4 compress the field names of a single one. This is part of the stored format: another
-/// dictionary needs another first byte.
+/// Typical records, which let LZ4 compress the field names of a single one. This is part of the stored format: values refer
+/// to it by their distance from its end, so any change but an addition at the start needs another first byte.
 const DICTIONARY: &[u8] = include_bytes!("records.dictionary");
 /// The maximum number of members, and of objects, that a decision record names for a change to claims.
 const MAX_LISTED_NAMES: usize = 5;

@@ -8,10 +8,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crds::Intent;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use k8s_openapi::jiff::SignedDuration;
 use kube::api::{DynamicObject, PartialObjectMeta, WatchEvent, WatchParams};
 use kube::{Client, ResourceExt as _};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
 
@@ -19,6 +21,7 @@ use crate::cluster::assignment_cache::AssignmentCache;
 use crate::cluster::limits;
 use crate::cluster::watch_scopes::{MAX_SCOPE_OBJECTS, WatchRegistry, WatchScope};
 use crate::common::backoff::{Backoff, jitter};
+use crate::common::clock::now;
 use crate::common::logging::with_causes;
 use crate::controller::queue::WorkQueue;
 
@@ -29,6 +32,9 @@ const PERIOD_RANGE: (Duration, Duration) = (Duration::from_secs(10), Duration::f
 const PERIOD_PER_SCOPE: Duration = Duration::from_secs(2);
 /// The period that each object in the scope needs, because each is sent again.
 const PERIOD_PER_OBJECT: Duration = Duration::from_millis(100);
+/// How long after an update its workloads and pods are urgent. Bad health then starts a rollback, so a silent watch must
+/// not hide it for minutes, however many other scopes there are. It covers the usual pauses and soak of a run.
+const URGENT_FOR: SignedDuration = SignedDuration::from_hours(1);
 /// The time in which a watch must show the existing objects, and end after its period.
 const GRACE: Duration = Duration::from_secs(5);
 /// The minimum and maximum delay after a failed watch, as in client-go.
@@ -63,9 +69,11 @@ impl ObjectWatches {
     pub async fn run(self) {
         let mut running: BTreeMap<WatchScope, AbortOnDropHandle<()>> = BTreeMap::new();
         let mut prunings = tokio::time::interval(PRUNE_INTERVAL);
+        let mut rankings = tokio::time::interval(GRACE);
         loop {
             tokio::select! {
                 () = self.registry.added() => {}
+                _ = rankings.tick() => self.rank_scopes(),
                 _ = prunings.tick() => self.registry.prune(),
             }
             let mut needed = self.registry.all();
@@ -81,12 +89,22 @@ impl ObjectWatches {
         }
     }
 
+    fn rank_scopes(&self) {
+        let since = now().0 - URGENT_FOR;
+        let assignments = self.cache.all();
+        let recent = assignments.iter().filter(|assignment| {
+            let healthy_at = assignment.status.as_ref().and_then(|status| status.healthy_at.as_ref());
+            assignment.spec.intent == Intent::Apply && healthy_at.is_none_or(|at| at.0 > since)
+        });
+        self.registry.set_urgent(&recent.map(|assignment| assignment.name_any()).collect());
+    }
+
     /// Opens one watch after another. While they fail, the rollouts of the scope are polled.
     async fn keep_watching(self, scope: WatchScope) {
         let mut backoff = Backoff::new(RETRY_DELAY.0, RETRY_DELAY.1);
         let mut objects = 0;
         loop {
-            match self.watch(&scope, choose_period(self.registry.count(), objects), GRACE).await {
+            match self.watch(&scope, choose_period(self.registry.count_peers(&scope), objects), GRACE).await {
                 Ok(count) => {
                     objects = count;
                     backoff.reset();
@@ -116,10 +134,17 @@ impl ObjectWatches {
         }
         self.registry.mark_working(scope);
         self.enqueue(scope, self.registry.unconfirmed(scope));
-        match timeout(period, self.read_events(scope, &mut events, &mut objects)).await {
-            Ok(Err(Error::TooMany)) => Err(Error::TooMany),
-            // The next watch shows whether an error lasts.
-            _ => Ok(objects),
+        let started = Instant::now();
+        loop {
+            // The scope may have become urgent.
+            let period = period.min(choose_period(self.registry.count_peers(scope), objects));
+            let remaining = period.saturating_sub(started.elapsed());
+            match timeout(remaining.min(grace), self.read_events(scope, &mut events, &mut objects)).await {
+                Ok(Err(Error::TooMany)) => return Err(Error::TooMany),
+                Err(_) if remaining > grace => {}
+                // The next watch shows whether an error lasts.
+                _ => return Ok(objects),
+            }
         }
     }
 
@@ -156,7 +181,7 @@ impl ObjectWatches {
     }
 }
 
-/// Returns how long a watch stays open, given the number of the member's scopes and of the objects in this one.
+/// Returns how long a watch stays open, given the number of scopes that share its rate and of the objects in this one.
 fn choose_period(scopes: usize, objects: usize) -> Duration {
     let scale = |unit: Duration, count| unit.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX));
     scale(PERIOD_PER_SCOPE, scopes).max(scale(PERIOD_PER_OBJECT, objects)).clamp(PERIOD_RANGE.0, PERIOD_RANGE.1)
@@ -206,6 +231,29 @@ mod tests {
         );
         assert_eq!((unchanged, forbidden), ((true, false), (false, false)));
         assert_eq!([changed, deleted, silent], [(true, true); 3]);
+    }
+
+    #[tokio::test]
+    async fn rule_22_workloads_of_a_recent_update_do_not_wait_for_other_scopes() {
+        let client = fake_api_server(|_| (404, Body::empty()));
+        let (cache, mut writer) = AssignmentCache::new();
+        let watches = ObjectWatches { client, registry: Arc::default(), cache, queue: Arc::default() };
+        let deployments = resource("apps", "v1", "Deployment", "deployments");
+        for (index, minutes) in [5].into_iter().chain([120; 199]).enumerate() {
+            let name = format!("team-{index}");
+            let mut assignment = crate::testing::objects::manifest_assignment();
+            assignment.metadata.name = Some(name.clone());
+            assignment.spec.intent = Intent::Apply;
+            let healthy_at = now().0 - SignedDuration::from_mins(minutes);
+            assignment.status.get_or_insert_default().healthy_at =
+                Some(crds::time_from_millis(healthy_at.as_millisecond()));
+            writer.apply_watcher_event(&kube::runtime::watcher::Event::Apply(assignment));
+            watches.registry.track(&name, async { record_read(&deployments, &name, "web", Some("1")) }).await;
+        }
+        watches.rank_scopes();
+        let period =
+            |namespace| choose_period(watches.registry.count_peers(&WatchScope::new(&deployments, namespace)), 1);
+        assert_eq!(["team-0", "team-1"].map(period), [PERIOD_RANGE.0, PERIOD_RANGE.1]);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The persisted measurements of one series: the latest measurement, and the counts of each verdict in its gate.
 
-use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
-use crds::{Check, QueryResult, Revision, Verdict};
+use crds::{Check, CopyOnWrite, QueryResult, Revision, Verdict};
 use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
@@ -82,6 +82,8 @@ pub struct GateId {
 pub type Samples = Map<Sample, SampleKey>;
 
 /// The measurements of one series in one gate.
+///
+/// Every measured assignment keeps the sample of its preflight, so what a preflight does not use is behind a pointer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Sample {
@@ -109,11 +111,11 @@ pub struct Sample {
     #[serde(default)]
     pub undecided: u32,
     /// What the series keeps from one gate to the next.
-    #[serde(default)]
-    pub history: SeriesHistory,
+    #[serde(default = "no_history", skip_serializing_if = "is_default::<SeriesHistory>")]
+    pub history: CopyOnWrite<SeriesHistory>,
     /// The state of the control group comparison, for a comparison metric.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub comparison: Option<Comparison>,
+    pub comparison: Option<Box<Comparison>>,
     /// The queries of the latest measurement, if it did not pass.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub queries: Vec<String>,
@@ -121,8 +123,8 @@ pub struct Sample {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub preflight_hash: String,
     /// What a preflight found, by the `metric` of each series on the member. Empty for other samples.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub baselines: BTreeMap<String, Baseline>,
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub baselines: Map<Baseline>,
     /// The check that runs once in this gate, until its provider has released it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<Box<CheckProgress>>,
@@ -173,6 +175,12 @@ pub struct SeriesHistory {
     /// The start of the latest pause or soak that a success rate has passed (rule 93).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) passed_pause: Option<Timestamp>,
+}
+
+/// Returns the empty history, which all preflights share.
+fn no_history() -> CopyOnWrite<SeriesHistory> {
+    static EMPTY: LazyLock<CopyOnWrite<SeriesHistory>> = LazyLock::new(CopyOnWrite::default);
+    EMPTY.clone()
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -298,11 +306,11 @@ impl Sample {
             failed: counted(|before| before.failed, verdict == Verdict::Fail),
             unknown: counted(|before| before.unknown, matches!(verdict, Verdict::Inconclusive | Verdict::NoData)),
             undecided: before.map_or(0, |before| before.undecided),
-            history: SeriesHistory::default(),
+            history: no_history(),
             comparison: before.and_then(|before| before.comparison.clone()),
             queries: if verdict == Verdict::Pass { Vec::new() } else { Self::store_queries(queries) },
             preflight_hash: String::new(),
-            baselines: BTreeMap::new(),
+            baselines: Map::new(),
             check: before.and_then(|before| before.check.clone()),
         }
     }

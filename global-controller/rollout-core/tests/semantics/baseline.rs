@@ -158,6 +158,44 @@ fn rule_82_leader_that_has_not_listed_the_members_yet_keeps_their_baselines() {
     assert_eq!(rollout_core::measurements_due(&sim.state, &inputs).obsolete, []);
 }
 
+/// Returns the metrics that have samples.
+fn stored_metrics(sim: &Simulation) -> Vec<&str> {
+    let mut metrics: Vec<_> = sim.samples.keys().map(|key| key.metric.as_str()).collect();
+    metrics.dedup();
+    metrics
+}
+
+#[test]
+fn rule_82_only_the_baselines_outlive_a_run_and_its_rollback_window() {
+    for (after, phase) in [(usual(), Phase::Succeeded), (usual().failing(0.5), Phase::RolledBack)] {
+        let mut sim = rollout(usual());
+        sim.edit(|spec| spec.rollback = Some("{window: 10m}".to_owned()));
+        sim.serve_until(1800, has_ended, release(usual(), after));
+        assert_eq!(sim.status.phase, Some(phase));
+        if phase == Phase::Succeeded {
+            sim.serve(300, |_| usual());
+            assert!(stored_metrics(&sim).contains(&"success-rate"), "the window still needs its evidence");
+        }
+        sim.serve(900, |_| usual());
+        assert_eq!(stored_metrics(&sim), ["_preflight"]);
+        assert!(!rollout_core::needs_cleanup(&sim.state, &sim.samples));
+    }
+}
+
+#[test]
+fn rule_82_rollback_window_that_is_reopened_at_night_finds_no_drop() {
+    let mut sim = rollout(usual());
+    sim.serve(1800, |_| usual());
+    sim.assert_fleet("done", UPDATED);
+    assert_eq!(stored_metrics(&sim), ["_preflight"]);
+    sim.serve(600, |_| Load::new(2.0, 100.0));
+    sim.edit(|spec| spec.rollback = Some("{window: 24h}".to_owned()));
+    sim.serve(1200, |_| Load::new(2.0, 100.0));
+    assert!(rollout_core::is_measured(&sim.state));
+    sim.assert_fleet("done", UPDATED);
+    assert_eq!(sim.alerts(), []);
+}
+
 #[test]
 fn rule_82_failure_says_that_the_previous_version_missed_the_minimum_too() {
     let mut sim = rollout(usual().failing(0.02));

@@ -138,8 +138,8 @@ impl Simulation {
                 self.samples.insert(key, sample);
             }
         }
-        // A baseline must outlive the controller's cleanup.
-        if self.service.is_some() {
+        // A baseline must outlive the controller's cleanup, and a finished run must not need its measurements.
+        if self.service.is_some() || rollout_core::needs_cleanup(&self.state, &self.samples) {
             for key in &obsolete {
                 self.samples.remove(key);
             }

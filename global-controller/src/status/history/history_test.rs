@@ -55,8 +55,8 @@ fn sample(step: usize, at: i64) -> (SampleKey, Sample) {
         failed: 0,
         unknown: 0,
         undecided: 0,
-        history: rollout_core::SeriesHistory::default(),
-        baselines: std::collections::BTreeMap::new(),
+        history: rollout_core::SeriesHistory::default().into(),
+        baselines: rollout_core::Map::new(),
         comparison: None,
         queries: Vec::new(),
     };

@@ -1,0 +1,148 @@
+//! Two releases of every service with the default gate, of which a limited number is in progress at a time.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use axum::routing::post;
+use crds::Phase;
+use e2e::playground::fakes::Behavior;
+use e2e::playground::{ALL_MEMBERS, Options, Rule};
+use futures::{StreamExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::net::TcpListener;
+use tokio::time::sleep;
+
+use crate::fleet::Fleet;
+use crate::meter::print_row;
+use crate::options::Arguments;
+use crate::rollouts::{SERVICE_PREFIX, service_name};
+
+/// The number of rollouts that are in progress at a time.
+const IN_PROGRESS: usize = 100;
+/// The pause of each release, and the interval of its gate, in seconds. With the default of 30s, the phase would take
+/// an hour. A round has the same queries and samples with either.
+const PAUSE_SECONDS: u32 = 15;
+const INTERVAL_SECONDS: u32 = 5;
+/// The time for which Prometheus scrapes real data. It is longer than the pause, so that every range of a gate is full.
+const RECORDING: Duration = Duration::from_secs(30);
+/// The workload that every fake has traffic for.
+const RECORDED_WORKLOAD: &str = "checkout";
+
+pub async fn measure(arguments: &Arguments) -> Result<()> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let prometheus_proxy = Some(format!("http://{}", listener.local_addr()?));
+    let fleet = Fleet::start(arguments.clone(), |options| Options { prometheus_proxy, ..options }.with_prometheus());
+    let fleet = fleet.await?;
+    let source = Arc::new(FakeSource::record(&fleet).await?);
+    let router = Router::new().route("/api/v1/query", post(answer)).with_state(Arc::clone(&source));
+    tokio::spawn(axum::serve(listener, router).into_future());
+    for (label, version) in [("first", "v2"), ("second", "v3")] {
+        let phase = async {
+            let meter = fleet.meter();
+            let releases = futures::stream::iter(0..arguments.rollouts.get());
+            releases
+                .map(|index| release(&fleet, index, version))
+                .buffer_unordered(IN_PROGRESS)
+                .try_collect::<()>()
+                .await?;
+            let queries = source.queries.swap(0, Ordering::Relaxed);
+            ensure!(
+                queries >= arguments.rollouts.get(),
+                "only {queries} queries were sent, so some gates measured nothing"
+            );
+            print_row(&format!("default gate, {label} release"), format!("{}; {queries} queries", meter.read()));
+            Ok(())
+        };
+        fleet.supervise(phase).await?;
+    }
+    fleet.settle().await;
+    print_row("default gate, idle afterward", fleet.measure_window().await);
+    fleet.keep_if_requested().await;
+    Ok(())
+}
+
+/// Releases a version of one service, and waits until it has succeeded.
+async fn release(fleet: &Fleet, index: usize, version: &str) -> Result<()> {
+    let analysis = json!({"interval": INTERVAL_SECONDS});
+    fleet.apply_service(index, version, Some(&analysis), PAUSE_SECONDS).await?;
+    // A hundred waiters that poll all the time would take a core from the controller.
+    let name = service_name(index);
+    while fleet.ledger().count(&name, version) < fleet.arguments.selected() {
+        sleep(Duration::from_secs(1)).await;
+    }
+    sleep(Duration::from_secs(PAUSE_SECONDS.into())).await;
+    while !fleet.has_phase(&name, Phase::Succeeded).await? {
+        sleep(Duration::from_secs(1)).await;
+    }
+    Ok(())
+}
+
+/// Stands in for a Prometheus that has every service on every member. A real one evaluates each distinct query once, for
+/// [`RECORDED_WORKLOAD`] and at a fixed time.
+struct FakeSource {
+    url: String,
+    time: String,
+    client: reqwest::Client,
+    answers: Mutex<HashMap<String, (StatusCode, String)>>,
+    queries: AtomicUsize,
+}
+
+impl FakeSource {
+    /// Lets Prometheus scrape healthy traffic, and then stops the simulation.
+    async fn record(fleet: &Fleet) -> Result<Self> {
+        let behavior =
+            Behavior { frozen_traffic: true, delay_millis: fleet.arguments.delay_millis, ..Behavior::default() };
+        fleet.playground.fakes().set_behaviors(&[(ALL_MEMBERS, behavior)]).await?;
+        let healthy = Rule { rps: Some(1000.0), error_permille: Some(0.0), ..Rule::NONE };
+        fleet.playground.set_traffic_rules(&[(ALL_MEMBERS, healthy)])?;
+        sleep(RECORDING).await;
+        let time = (jiff::Timestamp::now().as_second() - 1).to_string();
+        fleet.playground.set_traffic_rules(&[(ALL_MEMBERS, Rule { silent: Some(true), ..Rule::NONE })])?;
+        Ok(Self {
+            url: format!("{}/api/v1/query", fleet.playground.prometheus()?.url()),
+            time,
+            client: reqwest::Client::builder().no_proxy().build()?,
+            answers: Mutex::default(),
+            queries: AtomicUsize::new(0),
+        })
+    }
+
+    async fn evaluate(&self, form: &str) -> Result<(StatusCode, String)> {
+        let url = reqwest::Url::parse(&format!("{}?{form}", self.url))?;
+        let query = url.query_pairs().find(|(name, _)| name == "query").map(|(_, query)| rename_services(&query));
+        let query = query.unwrap_or_default();
+        self.queries.fetch_add(1, Ordering::Relaxed);
+        if let Some(known) = self.answers.lock().get(&query) {
+            return Ok(known.clone());
+        }
+        let response = self.client.get(&self.url).query(&[("query", &query), ("time", &self.time)]).send().await?;
+        let answer = (response.status(), response.text().await?);
+        self.answers.lock().insert(query, answer.clone());
+        Ok(answer)
+    }
+}
+
+async fn answer(State(source): State<Arc<FakeSource>>, form: String) -> impl IntoResponse {
+    let (status, body) =
+        source.evaluate(&form).await.unwrap_or_else(|error| (StatusCode::BAD_GATEWAY, error.to_string()));
+    (status, [(header::CONTENT_TYPE, "application/json")], body)
+}
+
+/// Replaces the name of every service in a query with [`RECORDED_WORKLOAD`].
+fn rename_services(query: &str) -> String {
+    let mut parts = query.split(SERVICE_PREFIX);
+    let mut renamed = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        renamed += RECORDED_WORKLOAD;
+        renamed += part.trim_start_matches(|character: char| character.is_ascii_digit());
+    }
+    renamed
+}
