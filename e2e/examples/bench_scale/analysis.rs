@@ -5,18 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use axum::Router;
-use axum::http::header::CONTENT_TYPE;
 use crds::{ActionKind, Phase};
+use e2e::playground::ALL_MEMBERS;
 use e2e::playground::fakes::Behavior;
-use e2e::playground::{ALL_MEMBERS, Options};
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::net::TcpListener;
 
 use crate::fleet::Fleet;
 use crate::meter::print_row;
 use crate::options::Arguments;
+use crate::proxy::{Proxy, Query};
 use crate::rollouts::{GATE_PAUSE, LONG_PAUSE, payload};
 
 /// The workload that has traffic before its first rollout.
@@ -25,11 +23,13 @@ const NAME: &str = "checkout";
 const INTERVAL_SECONDS: f64 = 30.0;
 
 pub async fn measure(arguments: &Arguments) -> Result<()> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let prometheus_proxy = Some(format!("http://{}", listener.local_addr()?));
-    let fleet = Fleet::start(arguments.clone(), |options| Options { prometheus_proxy, ..options }.with_prometheus());
-    let fleet = fleet.await?;
-    let log = start_proxy(&fleet, listener)?;
+    let (fleet, proxy) = Proxy::start_fleet(arguments.clone()).await?;
+    let log = Arc::<Mutex<Vec<Query>>>::default();
+    let received = Arc::clone(&log);
+    proxy.serve(move |upstream, query| {
+        received.lock().push(query.clone());
+        async move { upstream.send(&query).await }
+    });
     fleet.supervise(wait_for_baselines(&fleet)).await?;
     // Matching the member by regex prevents batching.
     let per_member = json!({"successRate": {
@@ -88,61 +88,32 @@ async fn wait_for_baselines(fleet: &Fleet) -> Result<()> {
     Ok(())
 }
 
-/// A query that Prometheus has received.
-struct LoggedQuery {
-    /// The evaluation time, which identifies the round.
-    time: String,
-    text: String,
+/// Returns the number of selectors. Each has one matcher for the cluster.
+fn count_selectors(query: &Query) -> usize {
+    query.text.matches("cluster=").count()
 }
 
-impl LoggedQuery {
-    /// Returns the number of selectors. Each has one matcher for the cluster.
-    fn selectors(&self) -> usize {
-        self.text.matches("cluster=").count()
-    }
-
-    fn clusters(&self) -> impl Iterator<Item = &str> {
-        let matcher = self.text.split_once("cluster=").and_then(|(_, rest)| rest.split('"').nth(1));
-        matcher.into_iter().flat_map(|names| names.split('|'))
-    }
-}
-
-/// Forwards the controller's queries to Prometheus, and returns their log.
-fn start_proxy(fleet: &Fleet, listener: TcpListener) -> Result<Arc<Mutex<Vec<LoggedQuery>>>> {
-    let log = Arc::<Mutex<Vec<LoggedQuery>>>::default();
-    let upstream = format!("{}/api/v1/query", fleet.playground.prometheus()?.url());
-    let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build()?;
-    let received = Arc::clone(&log);
-    let forward = move |form: String| {
-        let url = reqwest::Url::parse(&format!("http://form/?{form}")).unwrap();
-        let field = |wanted: &str| url.query_pairs().find(|(name, _)| name == wanted).unwrap().1.into_owned();
-        received.lock().push(LoggedQuery { time: field("time"), text: field("query") });
-        let request = client.post(&upstream).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(form);
-        async move {
-            let response = request.send().await.unwrap();
-            (response.status(), response.bytes().await.unwrap())
-        }
-    };
-    tokio::spawn(axum::serve(listener, Router::new().fallback(forward)).into_future());
-    Ok(log)
+fn list_clusters(query: &Query) -> impl Iterator<Item = &str> {
+    let matcher = query.text.split_once("cluster=").and_then(|(_, rest)| rest.split('"').nth(1));
+    matcher.into_iter().flat_map(|names| names.split('|'))
 }
 
 /// Describes the queries of `seconds`. The figures per batch depend neither on how many rounds those included, nor on how the
 /// members were divided into batches.
-fn describe_load(log: &[LoggedQuery], seconds: f64) -> String {
+fn describe_load(log: &[Query], seconds: f64) -> String {
     let measurements: BTreeSet<_> =
-        log.iter().flat_map(|query| query.clusters().map(|cluster| (&query.time, cluster))).collect();
+        log.iter().flat_map(|query| list_clusters(query).map(|cluster| (&query.time, cluster))).collect();
     let per_round =
-        |weight: fn(&LoggedQuery) -> usize| log.iter().map(weight).sum::<usize>() as f64 * INTERVAL_SECONDS / seconds;
-    let per_batch = |weight: fn(&LoggedQuery) -> usize| {
-        log.iter().map(|query| weight(query) * query.clusters().count()).sum::<usize>() as f64
+        |weight: fn(&Query) -> usize| log.iter().map(weight).sum::<usize>() as f64 * INTERVAL_SECONDS / seconds;
+    let per_batch = |weight: fn(&Query) -> usize| {
+        log.iter().map(|query| weight(query) * list_clusters(query).count()).sum::<usize>() as f64
             / measurements.len() as f64
     };
     format!(
         "{:.0} queries with {:.0} selectors per round, {:.1} with {:.1} per batch",
         per_round(|_| 1),
-        per_round(LoggedQuery::selectors),
+        per_round(count_selectors),
         per_batch(|_| 1),
-        per_batch(LoggedQuery::selectors)
+        per_batch(count_selectors)
     )
 }

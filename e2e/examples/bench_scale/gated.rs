@@ -6,23 +6,18 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use axum::Router;
-use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
-use axum::routing::post;
 use crds::Phase;
 use e2e::playground::fakes::Behavior;
-use e2e::playground::{ALL_MEMBERS, Options, Rule};
+use e2e::playground::{ALL_MEMBERS, Rule};
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::net::TcpListener;
 use tokio::time::sleep;
 
 use crate::fleet::Fleet;
 use crate::meter::print_row;
 use crate::options::Arguments;
+use crate::proxy::{Answer, Proxy, Query, Upstream};
 use crate::rollouts::{SERVICE_PREFIX, service_name};
 
 /// The number of rollouts that are in progress at a time.
@@ -37,13 +32,10 @@ const RECORDING: Duration = Duration::from_secs(30);
 const RECORDED_WORKLOAD: &str = "checkout";
 
 pub async fn measure(arguments: &Arguments) -> Result<()> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let prometheus_proxy = Some(format!("http://{}", listener.local_addr()?));
-    let fleet = Fleet::start(arguments.clone(), |options| Options { prometheus_proxy, ..options }.with_prometheus());
-    let fleet = fleet.await?;
+    let (fleet, proxy) = Proxy::start_fleet(arguments.clone()).await?;
     let source = Arc::new(FakeSource::record(&fleet).await?);
-    let router = Router::new().route("/api/v1/query", post(answer)).with_state(Arc::clone(&source));
-    tokio::spawn(axum::serve(listener, router).into_future());
+    let shared = Arc::clone(&source);
+    proxy.serve(move |upstream, query| Arc::clone(&shared).answer(upstream, query));
     for (label, version) in [("first", "v2"), ("second", "v3")] {
         let phase = async {
             let meter = fleet.meter();
@@ -88,10 +80,8 @@ async fn release(fleet: &Fleet, index: usize, version: &str) -> Result<()> {
 /// Stands in for a Prometheus that has every service on every member. A real one evaluates each distinct query once, for
 /// [`RECORDED_WORKLOAD`] and at a fixed time.
 struct FakeSource {
-    url: String,
     time: String,
-    client: reqwest::Client,
-    answers: Mutex<HashMap<String, (StatusCode, String)>>,
+    answers: Mutex<HashMap<String, Answer>>,
     queries: AtomicUsize,
 }
 
@@ -106,34 +96,19 @@ impl FakeSource {
         sleep(RECORDING).await;
         let time = (jiff::Timestamp::now().as_second() - 1).to_string();
         fleet.playground.set_traffic_rules(&[(ALL_MEMBERS, Rule { silent: Some(true), ..Rule::NONE })])?;
-        Ok(Self {
-            url: format!("{}/api/v1/query", fleet.playground.prometheus()?.url()),
-            time,
-            client: reqwest::Client::builder().no_proxy().build()?,
-            answers: Mutex::default(),
-            queries: AtomicUsize::new(0),
-        })
+        Ok(Self { time, answers: Mutex::default(), queries: AtomicUsize::new(0) })
     }
 
-    async fn evaluate(&self, form: &str) -> Result<(StatusCode, String)> {
-        let url = reqwest::Url::parse(&format!("{}?{form}", self.url))?;
-        let query = url.query_pairs().find(|(name, _)| name == "query").map(|(_, query)| rename_services(&query));
-        let query = query.unwrap_or_default();
+    async fn answer(self: Arc<Self>, upstream: Upstream, query: Query) -> Answer {
         self.queries.fetch_add(1, Ordering::Relaxed);
-        if let Some(known) = self.answers.lock().get(&query) {
-            return Ok(known.clone());
+        let query = Query { time: self.time.clone(), text: rename_services(&query.text) };
+        if let Some(known) = self.answers.lock().get(&query.text) {
+            return known.clone();
         }
-        let response = self.client.get(&self.url).query(&[("query", &query), ("time", &self.time)]).send().await?;
-        let answer = (response.status(), response.text().await?);
-        self.answers.lock().insert(query, answer.clone());
-        Ok(answer)
+        let answer = upstream.send(&query).await;
+        self.answers.lock().insert(query.text, answer.clone());
+        answer
     }
-}
-
-async fn answer(State(source): State<Arc<FakeSource>>, form: String) -> impl IntoResponse {
-    let (status, body) =
-        source.evaluate(&form).await.unwrap_or_else(|error| (StatusCode::BAD_GATEWAY, error.to_string()));
-    (status, [(header::CONTENT_TYPE, "application/json")], body)
 }
 
 /// Replaces the name of every service in a query with [`RECORDED_WORKLOAD`].

@@ -17,6 +17,7 @@ mod options;
 mod overload;
 mod phases;
 mod policies;
+mod proxy;
 mod requests;
 mod rollouts;
 

@@ -9,11 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use axum::Router;
-use axum::extract::State;
-use axum::http::{StatusCode, header};
 use crds::Phase;
-use e2e::playground::Options;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::Semaphore;
@@ -22,6 +18,7 @@ use tokio::time::sleep;
 use crate::fleet::Fleet;
 use crate::meter::print_row;
 use crate::options::Arguments;
+use crate::proxy::{Answer, Proxy, Query, Upstream};
 use crate::rollouts::{LONG_PAUSE, payload, service_name};
 
 /// With fewer rollouts, the proxy's latency would approach the timeout of a query.
@@ -38,9 +35,7 @@ const PROBE: &str = "checkout";
 /// A version at which 10% of the requests fail.
 const BAD_VERSION: &str = "v3-e100";
 
-struct Proxy {
-    upstream: String,
-    client: reqwest::Client,
+struct Throttle {
     permits: Semaphore,
     latency: Mutex<Duration>,
     /// By workload and evaluation time.
@@ -54,57 +49,34 @@ struct Round {
 
 pub async fn measure(arguments: &Arguments) -> Result<()> {
     let arguments = Arguments { members: MEMBERS, rollouts: ROLLOUTS, selected: None, ..arguments.clone() };
-    let fleet = Fleet::start(arguments, Options::with_prometheus).await?;
-    let proxy = start_proxy(&fleet).await?;
-    fleet.supervise(open_gates(&fleet, &proxy)).await?;
-    fleet.supervise(overload(&fleet, &proxy)).await?;
+    let (fleet, proxy) = Proxy::start_fleet(arguments).await?;
+    let permits = Semaphore::new(CONCURRENCY);
+    let throttle = Arc::new(Throttle { permits, latency: Mutex::default(), rounds: Mutex::default() });
+    let shared = Arc::clone(&throttle);
+    proxy.serve(move |upstream, query| forward(Arc::clone(&shared), upstream, query));
+    fleet.supervise(open_gates(&fleet, &throttle)).await?;
+    fleet.supervise(overload(&fleet, &throttle)).await?;
     fleet.keep_if_requested().await;
     Ok(())
 }
 
-/// Starts the proxy, and makes it the controller's source.
-async fn start_proxy(fleet: &Fleet) -> Result<Arc<Proxy>> {
-    let proxy = Arc::new(Proxy {
-        upstream: format!("{}/api/v1/query", fleet.playground.prometheus()?.url()),
-        client: reqwest::Client::builder().no_proxy().build()?,
-        permits: Semaphore::new(CONCURRENCY),
-        latency: Mutex::default(),
-        rounds: Mutex::default(),
-    });
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-    let address = format!("http://{}", listener.local_addr()?);
-    tokio::spawn(axum::serve(listener, Router::new().fallback(forward).with_state(Arc::clone(&proxy))).into_future());
-    fleet.playground.configure(|config| config["prometheus"]["sources"][0]["address"] = address.into()).await?;
-    Ok(proxy)
-}
-
-/// Serves one query. The server drops this future if the controller gives up, so that query is not counted as answered.
-async fn forward(State(proxy): State<Arc<Proxy>>, form: String) -> Result<(StatusCode, String), StatusCode> {
-    let url = reqwest::Url::parse(&format!("http://form/?{form}")).unwrap();
-    let time = url.query_pairs().find(|(name, _)| name == "time").unwrap_or_default().1.into_owned();
-    let workload = (0..ROLLOUTS.get())
-        .map(service_name)
-        .chain([PROBE.to_owned()])
-        .find(|name| form.contains(name))
-        .unwrap_or_default();
-    let key = (workload, time);
-    proxy.rounds.lock().entry(key.clone()).or_insert(Round { started_at: Instant::now(), answered: 0 });
-    let _permit = proxy.permits.acquire().await;
-    let latency = *proxy.latency.lock();
-    let request = proxy.client.post(&proxy.upstream).header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
-    let (response, ()) = tokio::join!(request.body(form).send(), sleep(latency));
-    let response = response.map_err(|_| StatusCode::BAD_GATEWAY)?;
-    let status = response.status();
-    let body = response.text().await.map_err(|_| StatusCode::BAD_GATEWAY)?;
-    proxy.rounds.lock().entry(key).and_modify(|round| round.answered += 1);
-    Ok((status, body))
+/// Serves one query. If the controller gives up first, the query is not counted as answered.
+async fn forward(throttle: Arc<Throttle>, upstream: Upstream, query: Query) -> Answer {
+    let mut workloads = (0..ROLLOUTS.get()).map(service_name).chain([PROBE.to_owned()]);
+    let key = (workloads.find(|name| query.text.contains(name)).unwrap_or_default(), query.time.clone());
+    throttle.rounds.lock().entry(key.clone()).or_insert(Round { started_at: Instant::now(), answered: 0 });
+    let _permit = throttle.permits.acquire().await;
+    let latency = *throttle.latency.lock();
+    let (answer, ()) = tokio::join!(upstream.send(&query), sleep(latency));
+    throttle.rounds.lock().entry(key).and_modify(|round| round.answered += 1);
+    answer
 }
 
 /// Puts all services into a long pause, and lets the proxy record a round of the probe.
-async fn open_gates(fleet: &Fleet, proxy: &Proxy) -> Result<()> {
+async fn open_gates(fleet: &Fleet, throttle: &Throttle) -> Result<()> {
     release(fleet, PROBE, "v2").await?;
     fleet.wait_for_phase(PROBE, Phase::Verifying).await?;
-    proxy.rounds.lock().clear();
+    throttle.rounds.lock().clear();
     // The first version creates the workloads, whose traffic is the baseline.
     fleet.apply_services("v1").await?;
     fleet.wait_for_services("v1").await?;
@@ -114,13 +86,13 @@ async fn open_gates(fleet: &Fleet, proxy: &Proxy) -> Result<()> {
     for index in 0..ROLLOUTS.get() {
         fleet.wait_for_phase(&service_name(index), Phase::Verifying).await?;
     }
-    fleet.wait_for_count("a round of the probe", 1, || count_per_round(proxy)).await;
+    fleet.wait_for_count("a round of the probe", 1, || count_per_round(throttle)).await;
     Ok(())
 }
 
 /// Returns the number of queries in a finished round of the probe, or 0 before the first.
-fn count_per_round(proxy: &Proxy) -> usize {
-    let rounds = proxy.rounds.lock();
+fn count_per_round(throttle: &Throttle) -> usize {
+    let rounds = throttle.rounds.lock();
     let finished =
         rounds.iter().filter(|((workload, _), round)| workload == PROBE && round.started_at.elapsed().as_secs() > 1);
     finished.map(|(_, round)| round.answered).max().unwrap_or(0)
@@ -133,8 +105,8 @@ async fn release(fleet: &Fleet, name: &str, version: &str) -> Result<()> {
 }
 
 /// Halves the capacity just after a bad release has reached its members, and just before a good one needs its preflight.
-async fn overload(fleet: &Fleet, proxy: &Proxy) -> Result<()> {
-    let per_round = count_per_round(proxy);
+async fn overload(fleet: &Fleet, throttle: &Throttle) -> Result<()> {
+    let per_round = count_per_round(throttle);
     let needed = (per_round * ROLLOUTS.get()) as f64 / INTERVAL.as_secs_f64();
     let latency = Duration::from_secs_f64(CONCURRENCY as f64 / (needed / 2.0));
     let capacity = format!("{CONCURRENCY} at a time, {:.1} s each", latency.as_secs_f64());
@@ -145,8 +117,8 @@ async fn overload(fleet: &Fleet, proxy: &Proxy) -> Result<()> {
     let [bad, good] = [0, 1].map(service_name);
     release(fleet, &bad, BAD_VERSION).await?;
     fleet.wait_for_version(&bad, BAD_VERSION, MEMBERS.get()).await;
-    *proxy.latency.lock() = latency;
-    proxy.rounds.lock().clear();
+    *throttle.latency.lock() = latency;
+    throttle.rounds.lock().clear();
     let (started, before, meter) = (Instant::now(), scrape(fleet).await?, fleet.meter());
     let mut backlog = [0.0_f64; 2];
     let mut rolled_back_after = None;
@@ -175,7 +147,7 @@ async fn overload(fleet: &Fleet, proxy: &Proxy) -> Result<()> {
     let count =
         |label| sum(&after, "prometheus_queries_total", label) - sum(&before, "prometheus_queries_total", label);
     print_row("overload: queries that succeed", format!("{} of {}; {}", count("\"ok\""), count(""), meter.read()));
-    print_rounds(proxy, per_round, &[bad, good, PROBE.to_owned()]);
+    print_rounds(throttle, per_round, &[bad, good, PROBE.to_owned()]);
     let describe =
         |after: Option<Duration>| after.map_or("no".to_owned(), |after| format!("after {} s", after.as_secs()));
     print_row("overload: bad release rolled back", describe(rolled_back_after));
@@ -186,10 +158,10 @@ async fn overload(fleet: &Fleet, proxy: &Proxy) -> Result<()> {
 }
 
 /// Prints how many rounds got all their answers, and the time between those of one rollout.
-fn print_rounds(proxy: &Proxy, per_round: usize, excluded: &[String]) {
+fn print_rounds(throttle: &Throttle, per_round: usize, excluded: &[String]) {
     let mut complete: BTreeMap<&str, Vec<Instant>> = BTreeMap::new();
     let mut total = 0;
-    let rounds = proxy.rounds.lock();
+    let rounds = throttle.rounds.lock();
     for ((workload, _), round) in rounds.iter().filter(|((workload, _), _)| !excluded.contains(workload)) {
         let is_complete = round.answered >= per_round;
         // A later round may still be running.

@@ -39,8 +39,8 @@ fn failed_gate_stays_in_the_status_with_its_queries_and_time() {
     sim.run_for(15);
     assert_eq!(sim.summary().status.gate.unwrap().queries, [""; 0], "a passing gate lists no queries");
     sim.stub_on_updated("success-rate", &of_thousand(940.0));
-    sim.run_for(10);
-    let queried_at = sim.samples[&key("success-rate", Some("m1"))].at;
+    sim.run_for(5);
+    let queried_at = sim.now;
     let queries = ["good{cluster=\"m1\"}[20s]", "total{cluster=\"m1\"}[20s]"];
     sim.run_for(30);
     sim.run_to_completion();
