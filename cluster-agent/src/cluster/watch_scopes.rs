@@ -157,11 +157,15 @@ impl WatchRegistry {
         *self.urgent.lock() = urgent.map(|(scope, _)| scope.clone()).collect();
     }
 
-    /// Returns the number of scopes with which this one shares a request rate: the urgent ones if it is urgent, or else all.
-    pub fn count_peers(&self, scope: &WatchScope) -> usize {
-        let all = self.scopes.lock().len();
+    /// Returns the number of urgent scopes, if this is one of them.
+    pub fn count_urgent(&self, scope: &WatchScope) -> Option<usize> {
         let urgent = self.urgent.lock();
-        if urgent.contains(scope) { urgent.len() } else { all }
+        urgent.contains(scope).then(|| urgent.len())
+    }
+
+    /// Returns the number of scopes.
+    pub fn count(&self) -> usize {
+        self.scopes.lock().len()
     }
 
     /// Removes the scopes that no rollout reads.

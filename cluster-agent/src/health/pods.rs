@@ -315,6 +315,10 @@ pub async fn list_pods(client: &Client, set: &PodSet) -> Result<Vec<PodFacts>, E
     let api: Api<Pod> = Api::namespaced(client.clone(), &set.namespace);
     let is_excluded = |pod: &Pod| pods::node_name(pod).is_some_and(|node| set.excluded_nodes.contains(&node));
     let resource = resource("", "v1", "Pod", "pods");
+    if !set.is_judged_by_agent {
+        // An operator can add a pod without any change to an object that was read.
+        watch_scopes::mark_unwatched();
+    }
     let summarize = |pod: Pod| {
         let facts = (set.owns(&pod) && restarts_always(&pod) && !is_excluded(&pod)).then(|| PodFacts::of(&pod))?;
         if facts.is_ready() {

@@ -108,10 +108,15 @@ impl<'a> Load<'a> {
         self.by_tenant.get(&(&round.lane, round.tenant.as_str())).copied().unwrap_or(0)
     }
 
-    /// A tenant gets a slot only while it has fewer than are free. One alone gets half, and a few leave room for another.
+    /// A tenant gets a slot only while it has fewer than are free. One alone gets half, and a few leave room for another. Slow
+    /// tenants can still fill the lane, so as many slots again are kept for those that have no running round.
     fn has_room_for(&self, round: &'a Round) -> bool {
         let used = self.by_lane.get(&round.lane).copied().unwrap_or(0);
-        round.lane.sources.is_empty() || self.of_tenant(round) < round.lane.slots.saturating_sub(used)
+        match self.of_tenant(round) {
+            _ if round.lane.sources.is_empty() => true,
+            0 => used < 2 * round.lane.slots,
+            own => own < round.lane.slots.saturating_sub(used),
+        }
     }
 }
 
@@ -159,7 +164,11 @@ mod tests {
         assert!(!queue.push("c".to_owned(), round("central", "shop", now)));
         assert!(queue.push("other-source".to_owned(), round("other", "shop", now)));
         assert!(queue.push("agents".to_owned(), Round { lane: Lane::default(), ..round("", "shop", now) }));
-        assert!(["x", "y"].iter().all(|name| queue.push((*name).to_owned(), round("central", name, now))));
+        assert!(
+            ["t", "u", "v", "w", "x", "y"]
+                .iter()
+                .all(|name| queue.push((*name).to_owned(), round("central", name, now)))
+        );
         assert!(!queue.push("z".to_owned(), round("central", "z", now + SECOND)));
         assert_eq!(replace(&mut queue, "x", now + SECOND), "z");
         assert_eq!(queue.start_next(now, |_| true).as_deref(), Some("c"), "a source that hangs frees no slot");

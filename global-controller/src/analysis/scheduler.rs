@@ -292,7 +292,9 @@ async fn measure(
         .flat_map(|of_run| round_ops(uid, of_run, &previous_samples))
         .collect();
     all_samples.extend(samples.into_iter().flatten());
-    for (key, sample) in &all_samples {
+    let now = clock::now();
+    for (key, sample) in &mut all_samples {
+        sample.delay_seconds = u32::try_from(now.saturating_since(sample.at).as_secs()).unwrap_or(u32::MAX);
         tracing::debug!(uid, series = %key, verdict = sample.verdict.as_str(), found = sample.detail, "measured");
     }
     (all_samples, history_ops)

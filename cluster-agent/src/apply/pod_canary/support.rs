@@ -80,6 +80,7 @@ pub(crate) async fn find_obstacle(
             && object.kind == "Deployment"
             && claims::is_exclusive(client, &object.namespace, claim).await?
         {
+            watch_scopes::mark_unwatched();
             return Ok(Some(Obstacle::Volume(claim.to_owned())));
         }
     }

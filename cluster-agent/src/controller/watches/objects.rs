@@ -35,6 +35,8 @@ const PERIOD_PER_OBJECT: Duration = Duration::from_millis(100);
 /// How long after an update its workloads and pods are urgent. Bad health then starts a rollback, so a silent watch must
 /// not hide it for minutes, however many other scopes there are. It covers the usual pauses and soak of a run.
 const URGENT_FOR: SignedDuration = SignedDuration::from_hours(1);
+/// The longest period of an urgent scope, which is the default interval of a gate.
+const MAX_URGENT_PERIOD: Duration = Duration::from_secs(30);
 /// The time in which a watch must show the existing objects, and end after its period.
 const GRACE: Duration = Duration::from_secs(5);
 /// The minimum and maximum delay after a failed watch, as in client-go.
@@ -99,12 +101,20 @@ impl ObjectWatches {
         self.registry.set_urgent(&recent.map(|assignment| assignment.name_any()).collect());
     }
 
+    /// Returns how long the watch of a scope with this many objects stays open. Urgent scopes share a rate of their own.
+    fn period_of(&self, scope: &WatchScope, objects: usize) -> Duration {
+        match self.registry.count_urgent(scope) {
+            Some(urgent) => choose_period(urgent, objects).min(MAX_URGENT_PERIOD),
+            None => choose_period(self.registry.count(), objects),
+        }
+    }
+
     /// Opens one watch after another. While they fail, the rollouts of the scope are polled.
     async fn keep_watching(self, scope: WatchScope) {
         let mut backoff = Backoff::new(RETRY_DELAY.0, RETRY_DELAY.1);
         let mut objects = 0;
         loop {
-            match self.watch(&scope, choose_period(self.registry.count_peers(&scope), objects), GRACE).await {
+            match self.watch(&scope, self.period_of(&scope, objects), GRACE).await {
                 Ok(count) => {
                     objects = count;
                     backoff.reset();
@@ -137,7 +147,7 @@ impl ObjectWatches {
         let started = Instant::now();
         loop {
             // The scope may have become urgent.
-            let period = period.min(choose_period(self.registry.count_peers(scope), objects));
+            let period = period.min(self.period_of(scope, objects));
             let remaining = period.saturating_sub(started.elapsed());
             match timeout(remaining.min(grace), self.read_events(scope, &mut events, &mut objects)).await {
                 Ok(Err(Error::TooMany)) => return Err(Error::TooMany),
@@ -251,9 +261,9 @@ mod tests {
             watches.registry.track(&name, async { record_read(&deployments, &name, "web", Some("1")) }).await;
         }
         watches.rank_scopes();
-        let period =
-            |namespace| choose_period(watches.registry.count_peers(&WatchScope::new(&deployments, namespace)), 1);
+        let period = |namespace| watches.period_of(&WatchScope::new(&deployments, namespace), 1);
         assert_eq!(["team-0", "team-1"].map(period), [PERIOD_RANGE.0, PERIOD_RANGE.1]);
+        assert_eq!(watches.period_of(&WatchScope::new(&deployments, "team-0"), 5_000), MAX_URGENT_PERIOD);
     }
 
     #[test]

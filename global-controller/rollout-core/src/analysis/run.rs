@@ -14,6 +14,10 @@ use crate::model::{MemberRecord, Run, RunPhase};
 const LONG_PAUSE: TimeDelta = TimeDelta::from_hours(1);
 /// The time after which a member that no pause has judged counts as having passed.
 const SETTLED_AFTER: TimeDelta = TimeDelta::from_mins(15);
+/// The lowest limit of `{{window}}`. It covers two scrapes at the default interval of Prometheus.
+pub(super) const MIN_WINDOW_SECONDS: u32 = 120;
+/// The highest limit of `{{window}}` in a long wait. A failure counts only once it has outlasted the range.
+pub(super) const MAX_WAITING_WINDOW_SECONDS: u32 = 600;
 
 /// A gate that is being measured.
 #[derive(Clone, Debug)]
@@ -140,6 +144,17 @@ impl<'a> AnalysisRun<'a> {
             || self.run.stage_at(self.stage).has_succeeded()
             || self.run.phase == RunPhase::AwaitingApproval;
         is_resting && (since < self.run.gating.passed_at || now > since + SETTLED_AFTER)
+    }
+
+    /// Returns the limit of `{{window}}`. Hours of good data would hide a new failure, so a query reads no more than the
+    /// stage's longest pause (rule 25).
+    pub(super) fn max_window_seconds(&self, metric: &Metric, now: Timestamp) -> i64 {
+        if metric.rule.counts_requests() {
+            return metric.schedule.rate_window_seconds();
+        }
+        let pause = self.run.pipeline.stage_at(self.stage).longest_pause().max(metric.schedule.max_pause_seconds);
+        let limit = if self.is_waiting(now) { pause.min(MAX_WAITING_WINDOW_SECONDS) } else { pause };
+        limit.max(metric.schedule.interval_seconds).max(MIN_WINDOW_SECONDS).into()
     }
 
     /// Returns whether the gate's timer has expired.

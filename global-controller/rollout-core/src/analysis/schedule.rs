@@ -10,6 +10,7 @@ use super::baselines::PREFLIGHT_SERIES;
 use super::cancel::{add_cancellations, awaits_cancellation};
 use super::control_group::{compared_members, unchanged_members};
 use super::request::{DueMeasurements, MeasurementRequest, QueryRole, RequestPurpose, SeriesContext};
+use super::run::{MAX_WAITING_WINDOW_SECONDS, MIN_WINDOW_SECONDS};
 use super::series::{PodScope, Series, is_unreachable_key, unreachable_key};
 use super::{live_images, preflight, quiet, recheck};
 use crate::common::{MemberName, TimeDelta, Timestamp};
@@ -23,10 +24,6 @@ use crate::model::pod_canary::MeasuredCanary;
 use crate::model::{Inputs, RolloutState, Run};
 use crate::planning::policy::next_policy_edge;
 
-/// The lowest limit of `{{window}}`. It covers two scrapes at the default interval of Prometheus.
-const MIN_WINDOW_SECONDS: u32 = 120;
-/// The highest limit of `{{window}}` in a long wait. A failure counts only once it has outlasted the range.
-const MAX_WAITING_WINDOW_SECONDS: u32 = 600;
 /// How far back requests show that a silent workload used to serve. It outlasts a held run and the attempts to fix it.
 const SERVING_LOOKBACK_SECONDS: i64 = 86_400;
 /// The number of members whose success rate is compared with the members without the revision, apart from those beside a pod canary.
@@ -223,7 +220,7 @@ fn blip_seconds(ranges: &[QueryRanges], active: &AnalysisRun<'_>, metric: &Metri
     if !active.is_waiting(now) || !metric.tolerates_blips() {
         return 0;
     }
-    let longest = ranges.iter().map(|ranges| ranges.longest_range(max_window_seconds(active, metric, now))).max();
+    let longest = ranges.iter().map(|ranges| ranges.longest_range(active.max_window_seconds(metric, now))).max();
     longest.unwrap_or(0).min(MAX_WAITING_WINDOW_SECONDS.into())
 }
 
@@ -324,7 +321,7 @@ fn build_request(
         };
         compared.iter().map(of_member).collect::<Result<Vec<_>, _>>().map(|queries| queries.concat())
     } else {
-        let limit = max_window_seconds(active, metric, now);
+        let limit = active.max_window_seconds(metric, now);
         let window = if window_since(since) < limit { round_window(window_since(since)) } else { limit };
         let has_had_time = window == limit || active.is_expired(now);
         let mut extra = list_extra_queries(series, discovery, controls, has_had_time);
@@ -519,18 +516,6 @@ fn list_earlier_queries<'a>(
     };
     let queries = instrumentation.earlier_queries(metric.measured_from(), seconds, (now - end).as_secs().max(1));
     queries.map(|query| ExtraQuery { role: QueryRole::Earlier, template: Cow::Owned(query), control: None }).into()
-}
-
-/// Returns the limit of `{{window}}`. Hours of good data would hide a new failure, so a query reads no more than the
-/// stage's longest pause (rule 25).
-fn max_window_seconds(active: &AnalysisRun<'_>, metric: &Metric, now: Timestamp) -> i64 {
-    let run = active.run;
-    if metric.rule.counts_requests() {
-        return metric.schedule.rate_window_seconds();
-    }
-    let pause = run.pipeline.stage_at(active.stage).longest_pause().max(metric.schedule.max_pause_seconds);
-    let limit = if active.is_waiting(now) { pause.min(MAX_WAITING_WINDOW_SECONDS) } else { pause };
-    limit.max(metric.schedule.interval_seconds).max(MIN_WINDOW_SECONDS).into()
 }
 
 /// Rounds a window down by at most one sixteenth, so that members that became healthy at about the same time can share

@@ -21,6 +21,8 @@ use crate::progress::crashes::find_recent_crash;
 
 /// The number of intervals after which a sample is too old to pass a gate.
 const STALE_INTERVALS: i64 = 3;
+/// The longest time that a slow source can add to that age. Without it, a round that takes longer would never pass a pause.
+const MAX_DELAY: TimeDelta = TimeDelta::from_mins(10);
 /// Outside of a pause, the number of failed measurements after which a success rate stops waiting for its control group.
 const MAX_DOUBTED_FAILURES: u32 = 10;
 /// How long after a shared outage a series can still fail for it. At first, a failure needs more evidence (rule 23).
@@ -170,7 +172,8 @@ impl GateEvaluation {
         inputs: &Inputs,
     ) -> Option<Self> {
         // Every decision asks, and listing the series is far more work than this.
-        inputs.samples.iter().find(|(key, sample)| sample.history.has_failed && is_unreachable_key(key))?;
+        let is_failing = |sample: &Sample| sample.history.has_failed && sample.verdict == Verdict::Fail;
+        inputs.samples.iter().find(|(key, sample)| is_failing(sample) && is_unreachable_key(key))?;
         let stages = AnalysisRun::of_stages(run);
         stages.iter().filter(|active| active.subject == subject && is_wanted(active.stage)).find_map(|active| {
             let failed = active.find_unreachable_failure(state, inputs)?;
@@ -655,7 +658,9 @@ impl Series<'_> {
     /// Returns whether the latest measurement is too old to reflect the current state.
     fn is_stale(&self, now: Timestamp) -> bool {
         let max_age = self.metric.schedule.interval() * STALE_INTERVALS;
-        !self.metric.rule.runs_once() && self.sample.is_none_or(|sample| sample.at + max_age < now)
+        let received_at =
+            |sample: &Sample| sample.at + TimeDelta::from_secs(sample.delay_seconds.into()).min(MAX_DELAY);
+        !self.metric.rule.runs_once() && self.sample.is_none_or(|sample| received_at(sample) + max_age < now)
     }
 
     /// Returns the queries and evaluation time of the latest measurement.

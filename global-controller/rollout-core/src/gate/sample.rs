@@ -93,6 +93,9 @@ pub struct Sample {
     pub revision: Revision,
     /// The time of the latest measurement.
     pub at: Timestamp,
+    /// The seconds from `at` until the results of its round were complete.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub delay_seconds: u32,
     /// The verdict of the latest measurement.
     pub verdict: Verdict,
     /// The human-readable evidence from the latest measurement.
@@ -299,6 +302,7 @@ impl Sample {
             gate,
             revision: revision.clone(),
             at,
+            delay_seconds: 0,
             verdict,
             detail: measured.detail,
             total_is_empty: measured.total_is_empty,

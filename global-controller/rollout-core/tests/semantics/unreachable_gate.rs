@@ -1,7 +1,7 @@
 //! Gates with gaps: members whose agents are unreachable (rule 37), and a source that is behind (rule 27).
 
 use crds::{Phase, QueryResult};
-use rollout_core::Reachability;
+use rollout_core::{Reachability, Sample};
 
 use crate::simulation::metrics::{canaries, key, no_series, of_thousand, single_value};
 use crate::simulation::{Simulation, events};
@@ -60,6 +60,19 @@ fn rule_37_clusters_that_are_unreachable_alone_must_keep_failing() {
         sim.run_for(300);
         assert_eq!(is_rejected(&sim), !is_down);
     }
+}
+
+#[test]
+fn rule_37_last_errors_of_a_dead_region_reject_nothing_while_a_query_can_still_see_them() {
+    let analysis =
+        "{metrics: [{name: errors, query: 'errors{cluster=\"{{cluster}}\"}[{{window}}]', condition: value < 1}]}";
+    let mut sim = measured(analysis);
+    set_all(&mut sim, &["m1", "m2", "m3"], Reachability::Unreachable);
+    sim.stub_on_updated("errors", &single_value(5.0));
+    sim.run_for(600);
+    assert!(!is_rejected(&sim));
+    sim.run_for(3_600);
+    assert!(is_rejected(&sim));
 }
 
 #[test]
@@ -138,14 +151,14 @@ fn run_slow_round(sim: &mut Simulation, seconds: i64) {
     sim.advance(seconds);
     sim.settle();
     assert_ne!(sim.phase(), Phase::Holding, "{}", sim.message());
-    sim.samples = after;
+    let delay_seconds = u32::try_from(seconds).unwrap();
+    sim.samples = after.iter().map(|(key, one)| (key.clone(), Sample { delay_seconds, ..one.clone() })).collect();
     sim.settle();
 }
 
 #[test]
 fn rule_23_and_27_late_rounds_only_delay_the_verdict() {
-    // A sample that is older than three intervals when it arrives passes nothing.
-    let cases = [(0.001, 60, Phase::Succeeded), (0.03, 60, Phase::RolledBack), (0.001, 100, Phase::Verifying)];
+    let cases = [(0.001, 60, Phase::Succeeded), (0.03, 60, Phase::RolledBack), (0.001, 100, Phase::Succeeded)];
     for (failure_rate, seconds, phase) in cases {
         let mut sim = canaries(300, "{onNoData: Rollback}");
         sim.start_traffic(&UPDATED, 100.0, failure_rate);

@@ -57,6 +57,7 @@ fn sample(step: usize, at: i64) -> (SampleKey, Sample) {
         undecided: 0,
         history: rollout_core::SeriesHistory::default().into(),
         baselines: rollout_core::Map::new(),
+        delay_seconds: 0,
         comparison: None,
         queries: Vec::new(),
     };

@@ -7,10 +7,13 @@ use crds::Verdict;
 
 use crate::analysis::AnalysisRun;
 use crate::analysis::series::Series;
+use crate::gate::QueryRanges;
 use crate::model::{Inputs, RolloutState};
 
 /// How long the last errors of a cluster can stay visible beyond a query's window: one scrape.
 const SCRAPE_SECONDS: i64 = 60;
+/// How long Prometheus returns the last sample of a series that has ended without a staleness marker.
+const LOOKBACK_SECONDS: i64 = 300;
 
 impl<'a> AnalysisRun<'a> {
     /// Returns a series of an unreachable member whose failure only the revision explains.
@@ -22,7 +25,7 @@ impl<'a> AnalysisRun<'a> {
         for (index, series) in unreachable.iter().enumerate() {
             if series.exceeds_failure_limit()
                 && is_failing(series)
-                && (is_storm || has_outlasted_window(series))
+                && (is_storm || self.has_outlasted_range(series, inputs))
                 && candidates.iter().all(|other| unreachable[*other].key.metric != series.key.metric)
             {
                 candidates.push(index);
@@ -37,6 +40,18 @@ impl<'a> AnalysisRun<'a> {
         })?;
         Some(unreachable.swap_remove(index))
     }
+
+    /// Returns whether a series has not passed, since its member's last contact, for longer than the last errors of a cluster
+    /// that went down would show.
+    fn has_outlasted_range(&self, series: &Series<'_>, inputs: &Inputs) -> bool {
+        let Series { metric, latest: Some(latest), .. } = *series else { return false };
+        let window = self.max_window_seconds(metric, inputs.now);
+        let shortest = if metric.rule.counts_requests() { window } else { LOOKBACK_SECONDS };
+        let ranges = metric.rule.templates().into_iter().map(|query| QueryRanges::of(query).longest_range(window));
+        let last_contact = inputs.samples.get(&series.key).map(|sample| sample.at);
+        let since = last_contact.max(latest.history.passed_at).map_or(series.since, |at| at.max(series.since));
+        (latest.at - since).as_secs() > ranges.fold(shortest, i64::max) + SCRAPE_SECONDS
+    }
 }
 
 /// Returns whether the latest measurement failed for another reason than missing requests.
@@ -44,15 +59,9 @@ fn is_failing(series: &Series<'_>) -> bool {
     series.latest.is_some_and(|latest| latest.verdict == Verdict::Fail) && !series.has_lost_traffic()
 }
 
-/// Returns whether a series has failed for longer than the last errors of a cluster that went down would show.
-fn has_outlasted_window(series: &Series<'_>) -> bool {
-    let schedule = series.metric.schedule;
-    let seconds = i64::from(series.failure_count()) * i64::from(schedule.interval_seconds);
-    seconds > schedule.rate_window_seconds() + SCRAPE_SECONDS
-}
-
-/// Returns whether so many members are out of contact that the hub is a likelier cause than their clusters.
+/// Returns whether so many members are out of contact that the hub is a likelier cause than their clusters. An outage of
+/// one region can take down most of a fleet, but rarely nine tenths.
 fn is_disconnection_widespread(state: &RolloutState, inputs: &Inputs) -> bool {
     let count = state.plan.iter().filter(|name| !inputs.is_reachable(name)).count();
-    count > 1 && 2 * count > state.plan.len()
+    count > 1 && 10 * count > 9 * state.plan.len()
 }
