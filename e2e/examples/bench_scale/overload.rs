@@ -29,6 +29,8 @@ const MEMBERS: NonZeroUsize = NonZeroUsize::new(10).unwrap();
 const CONCURRENCY: usize = 8;
 /// The default measurement interval.
 const INTERVAL: Duration = Duration::from_secs(30);
+/// The shortest baseline covers 30s. Without one, a round has no query for the duration.
+const BASELINE_PERIOD: Duration = Duration::from_secs(35);
 const OVERLOAD_DURATION: Duration = Duration::from_secs(130);
 /// The workload whose round is counted while the others start. It has traffic before its first rollout.
 const PROBE: &str = "checkout";
@@ -80,7 +82,7 @@ async fn open_gates(fleet: &Fleet, throttle: &Throttle) -> Result<()> {
     // The first version creates the workloads, whose traffic is the baseline.
     fleet.apply_services("v1").await?;
     fleet.wait_for_services("v1").await?;
-    sleep(INTERVAL / 3).await;
+    sleep(BASELINE_PERIOD).await;
     fleet.apply_gated_services("v2", None, LONG_PAUSE).await?;
     fleet.wait_for_updates("v2", fleet.arguments.assignments()).await;
     for index in 0..ROLLOUTS.get() {
