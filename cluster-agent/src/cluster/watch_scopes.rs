@@ -59,6 +59,9 @@ impl WatchScope {
     }
 }
 
+/// The hash of an object's name, and the rollout that has read it. Hashes bound what an API server can make us keep.
+type ReadKey = (u64, Arc<str>);
+
 /// One rollout's latest read of one object.
 #[derive(Debug)]
 struct Read {
@@ -70,8 +73,7 @@ struct Read {
 
 #[derive(Debug, Default)]
 struct ScopeState {
-    /// The reads, by the hash of the object's name and by rollout. Hashes bound what an API server can make us keep.
-    reads: BTreeMap<(u64, Arc<str>), Read>,
+    reads: BTreeMap<ReadKey, Read>,
     is_broken: bool,
 }
 
@@ -115,7 +117,7 @@ impl WatchRegistry {
     }
 
     /// Stores a read. Returns false if there is no room for it.
-    fn insert(&self, scope: &WatchScope, key: (u64, Arc<str>), version: Option<u64>) -> bool {
+    fn insert(&self, scope: &WatchScope, key: ReadKey, version: Option<u64>) -> bool {
         let mut scopes = self.scopes.lock();
         let read = Read { version, is_confirmed: true };
         if let Some(known) = scopes.get_mut(scope).and_then(|state| state.reads.get_mut(&key)) {

@@ -98,7 +98,7 @@ fn list_clusters(query: &Query) -> impl Iterator<Item = &str> {
     matcher.into_iter().flat_map(|names| names.split('|'))
 }
 
-/// Describes the queries of `seconds`. The figures per batch depend neither on how many rounds those included, nor on how the
+/// Describes the queries of `seconds`. The numbers per batch depend neither on how many rounds those included, nor on how the
 /// members were divided into batches.
 fn describe_load(log: &[Query], seconds: f64) -> String {
     let measurements: BTreeSet<_> =

@@ -17,7 +17,7 @@ use tokio::time::sleep;
 use crate::fleet::Fleet;
 use crate::meter::print_row;
 use crate::options::Arguments;
-use crate::proxy::{Answer, Proxy, Query, Upstream};
+use crate::proxy::{HttpResponse, Proxy, Query, Upstream};
 use crate::rollouts::{SERVICE_PREFIX, service_name};
 
 /// The number of rollouts that are in progress at a time.
@@ -81,7 +81,7 @@ async fn release(fleet: &Fleet, index: usize, version: &str) -> Result<()> {
 /// [`RECORDED_WORKLOAD`] and at a fixed time.
 struct FakeSource {
     time: String,
-    answers: Mutex<HashMap<String, Answer>>,
+    answers: Mutex<HashMap<String, HttpResponse>>,
     queries: AtomicUsize,
 }
 
@@ -99,7 +99,7 @@ impl FakeSource {
         Ok(Self { time, answers: Mutex::default(), queries: AtomicUsize::new(0) })
     }
 
-    async fn answer(self: Arc<Self>, upstream: Upstream, query: Query) -> Answer {
+    async fn answer(self: Arc<Self>, upstream: Upstream, query: Query) -> HttpResponse {
         self.queries.fetch_add(1, Ordering::Relaxed);
         let query = Query { time: self.time.clone(), text: rename_services(&query.text) };
         if let Some(known) = self.answers.lock().get(&query.text) {

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use crate::fleet::Fleet;
 use crate::meter::print_row;
 use crate::options::Arguments;
-use crate::proxy::{Answer, Proxy, Query, Upstream};
+use crate::proxy::{HttpResponse, Proxy, Query, Upstream};
 use crate::rollouts::{LONG_PAUSE, payload, service_name};
 
 /// With fewer rollouts, the proxy's latency would approach the timeout of a query.
@@ -63,7 +63,7 @@ pub async fn measure(arguments: &Arguments) -> Result<()> {
 }
 
 /// Serves one query. If the controller gives up first, the query is not counted as answered.
-async fn forward(throttle: Arc<Throttle>, upstream: Upstream, query: Query) -> Answer {
+async fn forward(throttle: Arc<Throttle>, upstream: Upstream, query: Query) -> HttpResponse {
     let mut workloads = (0..ROLLOUTS.get()).map(service_name).chain([PROBE.to_owned()]);
     let key = (workloads.find(|name| query.text.contains(name)).unwrap_or_default(), query.time.clone());
     throttle.rounds.lock().entry(key.clone()).or_insert(Round { started_at: Instant::now(), answered: 0 });

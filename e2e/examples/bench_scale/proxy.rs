@@ -18,7 +18,7 @@ pub struct Query {
 }
 
 /// The status and the body of a response.
-pub type Answer = (StatusCode, String);
+pub type HttpResponse = (StatusCode, String);
 
 /// The real Prometheus.
 #[derive(Clone)]
@@ -28,7 +28,7 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    pub async fn send(&self, query: &Query) -> Answer {
+    pub async fn send(&self, query: &Query) -> HttpResponse {
         let request = self.client.get(&self.url).query(&[("query", &query.text), ("time", &query.time)]);
         let answer = async {
             let response = request.send().await?;
@@ -59,7 +59,7 @@ impl Proxy {
     /// Answers each query with `respond`. Its future is dropped if the controller gives up.
     pub fn serve<F>(self, respond: impl Fn(Upstream, Query) -> F + Clone + Send + Sync + 'static)
     where
-        F: Future<Output = Answer> + Send + 'static,
+        F: Future<Output = HttpResponse> + Send + 'static,
     {
         let Self { listener, upstream } = self;
         let handler = move |form: String| {

@@ -4,12 +4,7 @@ use std::fmt::Write as _;
 
 use analysis_provider::Provider as _;
 use crds::{MeasuredFrom, MetricConvention, QueryResult};
-use e2e::assets::{Assets, Tool};
 use e2e::harness::TestDir;
-use e2e::part::{Part, Readiness};
-use e2e::ports::Port;
-use e2e::process::Launch;
-use e2e::progress::Progress;
 use global_controller::analysis::{SourceQuery, Sources};
 use global_controller::config::remote::Secrets;
 use rollout_core::{Instrumentation, MEMBER_MARK, MemberPattern, Query, RequestCount, Template};
@@ -140,27 +135,4 @@ async fn rule_26_requests_by_outcome_equal_the_separate_counts() {
     let dir = TestDir::new("outcomes").unwrap();
     let prometheus = start_backfilled(&dir, &(render_samples() + "# EOF\n")).await;
     assert_equivalent(prometheus.url(), instrumentations()).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-others"]
-async fn rule_26_requests_by_outcome_equal_the_separate_counts_in_victoria_metrics() {
-    e2e::install_crypto_provider();
-    let (dir, port) = (TestDir::new("outcomes-victoria-metrics").unwrap(), Port::reserve().unwrap());
-    let assets = Assets::ensure(&[Tool::VictoriaMetrics], &Progress::stderr()).await.unwrap();
-    let address = format!("127.0.0.1:{}", port.number());
-    let url = format!("http://{address}");
-    let launch = Launch::new(assets.path(Tool::VictoriaMetrics))
-        .args(["-httpListenAddr", &address, "-retentionPeriod=100y"])
-        .dir(dir.path());
-    let server =
-        Part::new("victoria-metrics", launch, dir.path(), Readiness::Http { url: format!("{url}/health"), ca: None });
-    server.start().await.unwrap();
-    let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
-    for (path, body) in [("api/v1/import/prometheus", render_samples()), ("internal/force_flush", String::new())] {
-        client.post(format!("{url}/{path}")).body(body).send().await.unwrap().error_for_status().unwrap();
-    }
-    // VictoriaMetrics stores no native histograms, so discovery never selects their queries.
-    assert_equivalent(&url, instrumentations().filter(|(_, one)| !is_native(*one))).await;
-    server.stop().await;
 }

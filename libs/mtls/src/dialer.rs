@@ -69,11 +69,11 @@ impl SendError {
 #[derive(Clone, Debug)]
 pub struct Dialer {
     client: Client,
-    state: watch::Sender<State>,
+    state: watch::Sender<Attempts>,
 }
 
 #[derive(Debug)]
-struct State {
+struct Attempts {
     /// The time at which the attempt in progress stops blocking others.
     busy_until: Option<Instant>,
     /// For each replica, its failed attempts since its last response. Never empty.
@@ -89,7 +89,7 @@ struct Failure {
 
 /// The right to connect. Dropping it lets the next attempt start.
 struct Attempt<'a> {
-    state: &'a watch::Sender<State>,
+    state: &'a watch::Sender<Attempts>,
     busy_until: Instant,
     connect_timeout: Duration,
 }
@@ -103,7 +103,7 @@ impl Dialer {
 
     /// Creates a dialer. Without [`Self::configure`], `client` connects whenever a request needs it.
     pub fn new(client: Client, replicas: usize) -> Self {
-        Self { client, state: watch::Sender::new(State { busy_until: None, failures: vec![None; replicas.max(1)] }) }
+        Self { client, state: watch::Sender::new(Attempts { busy_until: None, failures: vec![None; replicas.max(1)] }) }
     }
 
     /// Returns the first replica from `first` on that is not in backoff. Waits at most 5s for one.
@@ -178,7 +178,7 @@ impl Dialer {
     }
 
     /// Starts an attempt, unless one is in progress or has ended since the last `changes`. The error is the time to wait for.
-    fn start_attempt(&self, changes: &watch::Receiver<State>) -> Result<Attempt<'_>, Instant> {
+    fn start_attempt(&self, changes: &watch::Receiver<Attempts>) -> Result<Attempt<'_>, Instant> {
         let now = Instant::now();
         let mut result = Err(now);
         self.state.send_if_modified(|state| {
@@ -205,7 +205,7 @@ impl Drop for Attempt<'_> {
     }
 }
 
-impl State {
+impl Attempts {
     fn failure(&self, replica: usize) -> Option<&Failure> {
         self.failures[replica % self.failures.len()].as_ref()
     }
