@@ -138,9 +138,10 @@ bench-rounds: ## Compare batched and per-member queries on a real Prometheus
 	$(CARGO) build --release --workspace --locked --example bench_rounds
 	'$(TARGET)/release/examples/bench_rounds'
 
+# With RUST_BACKTRACE set, every failed request of a fake would capture a backtrace under a global lock.
 bench-scale: ## Measure the controller with MEMBERS=500 fake members and ROLLOUTS=100 (ARGS=--help lists the options)
 	$(CARGO) build --release --workspace --locked --example bench_scale
-	'$(TARGET)/release/examples/bench_scale' $(if $(MEMBERS),--members $(MEMBERS)) $(if $(ROLLOUTS),--rollouts $(ROLLOUTS)) $(ARGS)
+	RUST_LIB_BACKTRACE=0 '$(TARGET)/release/examples/bench_scale' $(if $(MEMBERS),--members $(MEMBERS)) $(if $(ROLLOUTS),--rollouts $(ROLLOUTS)) $(ARGS)
 
 bench-agent: ## Compare the memory and CPU usage of an idle agent with Open Cluster Management's (15 minutes)
 	$(CARGO) build --release --workspace --bins --locked
