@@ -27,7 +27,7 @@ use crate::common::fair_pool::NamedSemaphores;
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of one tenant's queries that an agent sends to its Prometheus at once.
 const AGENT_PERMITS: u8 = 16;
-/// The longest wait for those permits, so that one slow member cannot stall a round. By default, an older sample passes no gate.
+/// The longest wait for those permits, so that one slow member cannot stall a round. It is three default intervals.
 const MAX_WAIT: Duration = Duration::from_secs(90);
 /// Maximum number of pending queries: one per member of the largest supported fleet.
 const MAX_PENDING: usize = 10_000;

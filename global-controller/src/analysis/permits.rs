@@ -13,7 +13,7 @@ use crate::common::fair_pool::NamedSemaphores;
 /// How long all permits must be held before a request exceeds the limit. A healthy source frees one much sooner.
 const MAX_WAIT_FOR_OTHERS: Duration = Duration::from_secs(1);
 
-/// Tells a queue that moves slowly from one whose server hangs. Only the first is worth waiting in.
+/// Distinguishes a queue that moves slowly from one whose server hangs. Only the first is worth waiting in.
 pub(super) struct QueueProgress {
     /// The time without a response after which a wait ends. At least the timeout of a request.
     max_silence: Duration,

@@ -190,7 +190,7 @@ impl Dialer {
                 state.busy_until = Some(busy_until);
                 result = Ok(Attempt { state: &self.state, busy_until, connect_timeout });
             }
-            // Nobody waits for an attempt to start.
+            // No request waits for an attempt to start.
             false
         });
         result
