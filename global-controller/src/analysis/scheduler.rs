@@ -76,7 +76,7 @@ struct RoundScheduler {
 impl Drop for RoundScheduler {
     /// A replica that has stopped leading has no backlog.
     fn drop(&mut self) {
-        self.measurer.metrics.queries.set_backlog(BTreeMap::new());
+        self.measurer.metrics.queries.set_backlog(&BTreeMap::new());
     }
 }
 
@@ -104,7 +104,7 @@ impl RoundScheduler {
             };
             let started = Instant::now();
             self.start_rounds(uids);
-            self.measurer.metrics.queries.set_backlog(self.queue.backlog(started));
+            self.measurer.metrics.queries.set_backlog(&self.queue.backlog(started));
             // During a backlog, rounds finish all the time. If each extended the wait, no change would ever be read.
             if has_changes {
                 resume_at = Instant::now() + (started.elapsed() * DEBOUNCE_FACTOR).min(MAX_DEBOUNCE);

@@ -1,9 +1,11 @@
 //! Metrics for Prometheus queries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -30,6 +32,8 @@ pub struct QueryMetrics {
     duration: Family<SourceLabels, Histogram, fn() -> Histogram>,
     backlog_rounds: Family<SourceLabels, Gauge>,
     backlog_age: Family<SourceLabels, Gauge<f64, AtomicU64>>,
+    /// The sources that have backlog series. An idle source exports zero, so that a missing series means a missing scrape.
+    backlog_sources: Arc<Mutex<BTreeSet<String>>>,
 }
 
 /// Returns a duration histogram from 1ms (a server on the same node) to 65s (above the longest attempt timeout).
@@ -44,6 +48,7 @@ impl Default for QueryMetrics {
             duration: Family::new_with_constructor(duration_histogram as fn() -> Histogram),
             backlog_rounds: Family::default(),
             backlog_age: Family::default(),
+            backlog_sources: Arc::default(),
         }
     }
 }
@@ -62,11 +67,12 @@ impl QueryMetrics {
     }
 
     /// Replaces the number of unfinished rounds and the age of the oldest, by source.
-    pub(crate) fn set_backlog(&self, backlog: BTreeMap<&str, (u32, Duration)>) {
-        self.backlog_rounds.clear();
-        self.backlog_age.clear();
-        for (source, (rounds, age)) in backlog {
-            let labels = SourceLabels { source: source.to_owned() };
+    pub(crate) fn set_backlog(&self, backlog: &BTreeMap<&str, (u32, Duration)>) {
+        let mut sources = self.backlog_sources.lock();
+        sources.extend(backlog.keys().map(|source| (*source).to_owned()));
+        for source in sources.iter() {
+            let (rounds, age) = backlog.get(source.as_str()).copied().unwrap_or_default();
+            let labels = SourceLabels { source: source.clone() };
             self.backlog_rounds.get_or_create(&labels).set(rounds.into());
             self.backlog_age.get_or_create(&labels).set(age.as_secs_f64());
         }
@@ -82,8 +88,11 @@ impl QueryMetrics {
         self.duration.get_or_create(&SourceLabels { source: source.to_owned() }).observe(elapsed.as_secs_f64());
     }
 
-    /// Exports the count of a new source before its first query.
+    /// Exports the series of a new source before its first query.
     pub(crate) fn add_source(&self, source: &str) {
         self.success_count(source);
+        let labels = SourceLabels { source: source.to_owned() };
+        drop(self.backlog_rounds.get_or_create(&labels));
+        drop(self.backlog_age.get_or_create(&labels));
     }
 }

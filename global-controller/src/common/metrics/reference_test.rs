@@ -19,7 +19,7 @@ fn populated_metrics() -> Metrics {
     metrics.ca_secret_unusable.get_or_create(&SecretLabels { secret: "rollout-member-ca" }).set(0);
     metrics.ca_secret_restores.get_or_create(&SecretLabels { secret: "rollout-member-ca" }).inc();
     metrics.queries.record_query("central", "ok", Duration::from_secs(1));
-    metrics.queries.set_backlog([("central", (1, Duration::from_secs(1)))].into());
+    metrics.queries.set_backlog(&[("central", (1, Duration::from_secs(1)))].into());
     metrics.alerts.record_post("alertmanager", true);
     metrics.notifications.record_post("chat", true);
     metrics.notifications.record_drops("chat", notifications::DropReason::Expired, 1);
