@@ -109,7 +109,7 @@ fn rule_82_releases_that_refuse_users_or_are_slow_are_rolled_back() {
         assert_eq!(members_with(playground, slow).await, [""; 0]);
         let history = playground.plugin().ok(&["history", "checkout", "--run", "2"]).await.unwrap();
         let durations = history.lines().find(|line| line.starts_with("Metric mean-duration")).unwrap();
-        assert_contains_all(durations, &[", baseline 0.0"]);
+        assert_contains_all(durations, &[", baseline 20ms"]);
     });
 }
 
