@@ -72,6 +72,13 @@ fn observe_member(name: &MemberName, record: &MemberRecord, state: &RolloutState
         {
             next.phase = MemberPhase::RolledBack { since: inputs.now };
             next.return_to_previous(inputs.now);
+            // If retained objects still run v3, the member has it until the accepted v2 has replaced it (rule 30).
+            let retained = report.workload.as_ref().and_then(|workload| workload.retained.as_ref());
+            if retained.is_some_and(|retained| retained.runs_rejected_revision)
+                && let Some(point) = &mut next.restore_point
+            {
+                point.state.matched_revision = state.least_trusted_revision(record).cloned();
+            }
             // Only a pod canary was removed. The member's labels decide in which stage the run updates it again.
             if run.is_some_and(|run| run.is_progressing() && record.failed_in != Some(run.id)) {
                 next.stage = None;

@@ -4,7 +4,7 @@ use crds::{Phase, ReportOutcome};
 use rollout_core::Reachability;
 
 use crate::rollback::two_of_three_failed;
-use crate::simulation::{Simulation, images, millis, secs};
+use crate::simulation::{Simulation, Spec, images, millis, secs};
 
 #[test]
 fn rule_30_incomplete_rollback_fails_names_the_members_and_keeps_their_previous_states() {
@@ -217,4 +217,34 @@ fn rule_34_deletion_during_a_rollback_finishes_the_rollback_first() {
 fn rule_48_run_is_not_on_hold_just_before_an_automatic_rollback() {
     let sim = two_of_three_failed();
     assert_eq!((sim.phase(), sim.reason()), (Phase::Progressing, "Decision"));
+}
+
+/// An Argo CD Application whose previous revision does not resolve keeps the pods of the rejected one.
+#[test]
+fn rule_30_rollback_that_leaves_the_rejected_revision_running_waits_for_the_accepted_one() {
+    let manifests = |tag: &str| {
+        let metadata = format!("{{namespace: shop, name: checkout, labels: {{v: {tag}}}}}");
+        Some(format!("[{{apiVersion: apps/v1, kind: Deployment, metadata: {metadata}}}]"))
+    };
+    let spec = Spec::selecting("[{setWeight: 50, pause: 60}]").with(|spec| spec.manifests = manifests("v2"));
+    let mut sim = Simulation::with_fleet(1, spec);
+    sim.run_to_completion();
+    sim.add_member("joined", "prod");
+    sim.agents.get_mut("joined").unwrap().never_healthy = true;
+    sim.edit(|spec| spec.manifests = manifests("v3"));
+    sim.settle();
+    sim.agents.get_mut("joined").unwrap().never_healthy = false;
+    sim.submit_action(crds::ActionKind::Abort);
+    sim.decide();
+    sim.reconcile_agent("joined");
+    let retained =
+        crds::RetainedObjects { message: "Application argocd/shop".to_owned(), runs_rejected_revision: true };
+    sim.reports.get_mut("joined").unwrap().workload.as_mut().unwrap().retained = Some(retained.into());
+    for _observe_and_apply in 0..2 {
+        sim.decide();
+        assert_eq!(sim.phase(), crds::Phase::RollingBack);
+        sim.reconcile_agent("joined");
+    }
+    sim.run_to_completion();
+    assert_eq!((sim.phase(), &sim.agents["joined"].objects), (crds::Phase::RolledBack, &sim.agents["m01"].objects));
 }
