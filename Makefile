@@ -79,10 +79,11 @@ fix: ## Format the code, and regenerate deploy/crds and docs/reference
 docs: ## Build the documentation site in target/book, and check links and anchors
 	scripts/docs
 
-screenshots: ## Regenerate run.png and pipeline.png in docs/images (all pages, themes and screen sizes go to target/screenshots)
+screenshots: ## Regenerate the screenshots in docs/images (all pages, themes and screen sizes go to target/screenshots)
 	@mkdir -p target/screenshots
-	SCREENSHOTS='$(CURDIR)/target/screenshots' $(CARGO) test --workspace --locked --test clusters -- dashboard:: history:: pipeline::rule_79_each
-	cp target/screenshots/run.png docs/images
+	SCREENSHOTS='$(CURDIR)/target/screenshots' $(CARGO) test --workspace --locked --test clusters -- --include-ignored \
+		dashboard:: history:: pipeline::rule_79_each tutorials::
+	cp $(patsubst %,target/screenshots/%.png,approval dashboard rollout run versions) docs/images
 	cp target/screenshots/pipeline-light-wide.png docs/images/pipeline.png
 
 recording: ## Regenerate the README's recording of a rollback from the demo

@@ -85,6 +85,9 @@ async fn watch_rollout(observer: &Observer, screen: &Screen, started: Instant) -
             &view::render_table(&snapshot, screen.color_mode()),
             &view::render_changes(snapshots.last(), &snapshot),
         );
+        if screen.is_quiet() {
+            screen.line(&view::render_status(&snapshot));
+        }
         let has_stopped = snapshot.is_finished || snapshot.awaits_approval();
         snapshots.push(snapshot);
         if has_stopped || started.elapsed() > DEADLINE {

@@ -8,6 +8,7 @@ pub(crate) mod error;
 #[doc(hidden)]
 pub mod fuzz;
 pub(crate) mod guard;
+mod gzip;
 pub(crate) mod operations;
 pub(crate) mod view;
 

@@ -74,7 +74,7 @@ impl<'q> Provider<MetricQuery<'q>> for PrometheusProvider {
                 return QueryResult::Failed(crds::shorten_message(&reason, MAX_MESSAGE_CHARS));
             }
         };
-        let request = QueryRequest { query: query.text, at_millis: query.at_millis };
+        let request = QueryRequest { query: query.text, at_millis: query.at_millis, range: None };
         let headers = token.into_iter().map(|token| (reqwest::header::AUTHORIZATION, token)).collect();
         let (response, health) = send_query(client, &self.config.url, headers, request, query.timeout).await;
         if health != ServerHealth::Healthy {
@@ -142,6 +142,7 @@ fn to_query_result(response: QueryOutput) -> QueryResult {
         }
         QueryOutput::Vector(series) => QueryResult::Values(series.into_iter().map(|(_, value)| value).collect()),
         QueryOutput::Scalar(value) => QueryResult::Values(vec![value]),
+        QueryOutput::Range(_) => QueryResult::Failed("the result is a range".to_owned()),
         QueryOutput::Failed(failure) => {
             let reason = crds::shorten_message(&failure.to_string(), MAX_MESSAGE_CHARS);
             if failure.is_outage() { QueryResult::Unavailable(reason) } else { QueryResult::Failed(reason) }

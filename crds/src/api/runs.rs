@@ -170,13 +170,13 @@ pub struct RunDetails {
     pub gaps: HistoryGaps,
 }
 
-/// The measurements that a rollout's gates took at one point in time.
+/// The measurements that the gate of one stage took at one point in time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MeasurementRound {
     /// The evaluation time of the measurements.
     pub at: i64,
-    /// The name of the stage. Empty for a rollout without stages.
+    /// The stage of the measured clusters, which the run may have left. Empty for a rollout without stages.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub stage: String,
     /// The step, starting at 1.
@@ -211,7 +211,17 @@ pub struct MetricRound {
     pub failed: u32,
     /// The number of series that had no requests, no result, or too little data to be conclusive.
     pub unknown: u32,
-    /// The minimum, median and maximum of the values. Unset if there are no values.
+    /// The number of series that failed, or were beyond their limit without a verdict yet. If there are any, `at_most` and
+    /// `baseline` are those of the worst one.
+    #[serde(default)]
+    pub at_risk: u32,
+    /// The number of measured clusters. 0 if the metric names no cluster.
+    #[serde(default)]
+    pub clusters: usize,
+    /// The keys of up to three entries of `members`, the worst first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub worst: Vec<String>,
+    /// The minimum, median and maximum of each cluster's worst value. Unset if there are no values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spread: Option<[f64; 3]>,
     /// The median of the measured members' values before their updates. Unset if none has a baseline.
@@ -229,6 +239,13 @@ pub struct MetricRound {
     /// The queries of the first series that failed. At most two, truncated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub queries: Vec<String>,
+}
+
+impl MetricRound {
+    /// Drops the values of the members that are not in `worst`.
+    pub fn keep_worst_members(&mut self) {
+        self.members.retain(|member, _| self.worst.contains(member));
+    }
 }
 
 /// The unit of a built-in metric.

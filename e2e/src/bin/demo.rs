@@ -14,7 +14,7 @@ use e2e::repository;
 use e2e::signals::Signals;
 
 /// Run five rollouts across real local clusters. The first succeeds. The next three are rolled back automatically: one
-/// is slow, one never becomes ready, and one fails requests. The last passes staging and awaits your approval.
+/// fails requests, one never becomes ready, and one is slow. The last passes staging and awaits your approval.
 #[derive(Parser)]
 struct Arguments {
     /// Number of member clusters, at least 2.
@@ -45,6 +45,7 @@ async fn run() -> Result<ExitCode> {
     let screen = Screen::new();
     let lines = screen.clone();
     let progress = Progress::new(move |line| lines.line(line));
+    let reminders = tokio::spawn(screen.clone().report_silence());
     let dir = dir.unwrap_or_else(|| repository().join(".playground"));
     let options = Options::new(dir, members, controllers).with_prometheus();
     let playground = tokio::select! {
@@ -58,6 +59,7 @@ async fn run() -> Result<ExitCode> {
         outcome = run_scenarios(&playground, &screen, record) => Some(outcome),
         () = signals.recv() => None,
     };
+    reminders.abort();
     screen.finish();
     if let Some(Err(error)) = &outcome {
         screen.line(&format!("Demo failed: {error:#}"));
@@ -79,9 +81,9 @@ async fn run_scenarios(playground: &Playground, screen: &Screen, recording: Opti
     let mut as_expected = true;
     for scenario in [
         Scenario::good(),
-        Scenario::slow_requests(),
-        Scenario::never_ready(),
         Scenario::failing_requests(recording),
+        Scenario::never_ready(),
+        Scenario::slow_requests(),
         Scenario::pipeline(),
     ] {
         as_expected &= run_scenario(playground, &scenario, screen).await?;

@@ -50,13 +50,12 @@ impl Scenario {
 
     /// Returns the scenario whose requests succeed, but slowly.
     ///
-    /// Runs directly after [`Self::good`]. A baseline needs 30s of the previous revision (rule 82), and the canary has run
-    /// that revision for a pause and a soak of 15s each.
+    /// Runs after [`Self::good`], whose revision is its baseline (rule 82).
     pub fn slow_requests() -> Self {
         let image = samples::image("checkout", "v3-l200");
         let analysis = "  analysis: {interval: 5}   # roll back a slow release after 2 minutes instead of 5\n";
         Self {
-            explanation: "Scenario 2 of 5: requests succeed, but take 200ms instead of 20ms. The analysis gives \
+            explanation: "Scenario 4 of 5: requests succeed, but take 200ms instead of 20ms. The analysis gives \
                           checkout:v3-l200 two minutes to warm up. It stays slow, so the canary cluster is \
                           automatically rolled back to checkout:v2.",
             manifest: canary_manifest(&image, "", "") + analysis,
@@ -86,7 +85,7 @@ impl Scenario {
     pub fn failing_requests(recording: Option<PathBuf>) -> Self {
         let image = samples::image("checkout", "v3-e20");
         Self {
-            explanation: "Scenario 4 of 5: pods are ready, but 2% of requests fail. Prometheus analysis of \
+            explanation: "Scenario 2 of 5: pods are ready, but 2% of requests fail. Prometheus analysis of \
                           checkout:v3-e20 fails in the first step, and the canary cluster is \
                           automatically rolled back to checkout:v2.",
             manifest: canary_manifest(&image, "", ""),

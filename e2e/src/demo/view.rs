@@ -66,8 +66,7 @@ pub(super) fn render_changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<S
         (snapshot.phase.clone(), snapshot.step.clone(), snapshot.healthy, reason)
     };
     if before.map(progress_key) != Some(progress_key(now)) {
-        let wait = describe_wait(now).map_or(String::new(), |text| format!(" - {text}"));
-        lines.push(format!("{}{wait}", render_headline(now, ColorMode::Plain)));
+        lines.push(render_status(now));
     }
     for (index, row) in now.rows.iter().enumerate() {
         let old = before.and_then(|snapshot| snapshot.rows.get(index));
@@ -81,6 +80,12 @@ pub(super) fn render_changes(before: Option<&Snapshot>, now: &Snapshot) -> Vec<S
         }
     }
     lines
+}
+
+/// Renders the headline and what the rollout waits for, on one line.
+pub(super) fn render_status(snapshot: &Snapshot) -> String {
+    let wait = describe_wait(snapshot).map_or(String::new(), |text| format!(" - {text}"));
+    format!("{}{wait}", render_headline(snapshot, ColorMode::Plain))
 }
 
 /// Renders the final state of each member and the gate result.
@@ -101,10 +106,6 @@ pub(super) fn render_summary(last: &Snapshot, scenario: &Scenario) -> Vec<String
     }
     if let Some(gate) = &last.gate {
         lines.push(format!("  Analysis: {}", gate.message));
-        if let Some(at) = &gate.measured_at {
-            lines.push(format!("  Prometheus queries evaluated at {}:", at.0));
-            lines.extend(gate.queries.iter().map(|query| format!("    {query}")));
-        }
     }
     lines
 }
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn failed_gate_shows_queries_and_evaluation_time() {
+    fn failed_gate_shows_its_verdict_without_queries() {
         let mut last = example();
         let message = "metric success-rate failed on cluster member-1 (98%, minimum 99.5%, 750 requests)".to_owned();
         let queries = vec!["good".to_owned(), "total".to_owned()];
@@ -234,9 +235,8 @@ mod tests {
         last.gate = Some(crds::GateStatus { message, queries, measured_at, ..Default::default() });
         let lines = render_summary(&last, &Scenario::failing_requests(None));
         let shown: Vec<&str> = lines.iter().map(String::as_str).skip(2).take(4).collect();
-        let heading = "  Prometheus queries evaluated at 1970-01-01T00:00:01.5Z:";
         let metrics = "  Analysis: metric success-rate failed on cluster member-1 (98%, minimum 99.5%, 750 requests)";
-        assert_eq!(shown, [metrics, heading, "    good", "    total"]);
+        assert_eq!(shown, [metrics]);
     }
 
     #[test]

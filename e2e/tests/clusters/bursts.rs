@@ -178,8 +178,10 @@ impl View {
         let has_event = format!(
             "return document.querySelector('#run-events [data-reason={event}]')?.innerText.includes('{member}');"
         );
+        let has_step = format!("return document.querySelector('.step [data-state={state}][href$={member}]') !== null;");
         for (page, fragment, script) in [
-            ("rollout", "rollout=checkout".to_owned(), has_row("rollout", member)),
+            ("ladder", "rollout=checkout".to_owned(), has_step),
+            ("rollout", "rollout=checkout&sort=state".to_owned(), has_row("rollout", member)),
             ("cluster", format!("cluster={member}"), has_row("cluster", "checkout")),
             ("run", format!("run={uid}/1"), has_event),
         ] {

@@ -1,13 +1,18 @@
 //! Dashboard tests in a real Chromium, from an empty fleet to a finished rollout and a killed agent.
 
+mod verdicts;
+
 use std::time::Duration;
 
 use crate::common::accounts;
 use crate::common::browser::Browser;
 use crate::common::docs::Shell;
-use crate::common::{V2, apply, rollout, rollout_of, start_fleet, stop_fleet, wait_for_reason};
+use crate::common::{
+    V2, apply, kubectl_on, rollout, rollout_of, start_fleet, stop_fleet, wait_for_phase, wait_for_reason,
+};
+use crds::Phase;
 use e2e::harness::TestDir;
-use e2e::playground::{Options, Playground};
+use e2e::playground::{Options, Playground, samples};
 use fantoccini::Locator;
 use serde_json::json;
 
@@ -39,14 +44,17 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
         .wait_until("one member healthy", &card_script("card.dataset.healthy === '1' && card.dataset.total === '3'"))
         .await;
     wait_for_reason(&playground, "checkout", "Pause").await;
-    browser.wait_until("the waiting reason", &card_script("card.textContent.includes('Pause between steps')")).await;
-    browser.save_screenshot("dashboard").await;
+    browser.wait_until("the waiting reason", &card_script("card.querySelector('[data-reason=Pause]') !== null")).await;
     browser
         .wait_until(
             "the rollout as succeeded",
             &card_script("card.dataset.phase === 'Succeeded' && card.dataset.healthy === '3'"),
         )
         .await;
+    let is_gray = "card.querySelector('.verdict').dataset.verdict === 'Succeeded, not measured'
+        && card.querySelector('.verdict.tone-good, .step.tone-good') === null";
+    browser.wait_until("a success without analysis", &card_script(is_gray)).await;
+    click(&browser, "#rollout-clusters").await;
     let updated = format!("return document.querySelectorAll('tr[data-member][data-image=\"{V2}\"]').length === 3;");
     browser.wait_until("every member's new image", &updated).await;
 
@@ -72,10 +80,11 @@ async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
     search_leads_to_workloads_and_releases(&browser).await;
     url_keeps_the_view(&browser).await;
     assert!(confirm_action(&browser, "Rollback", "the demo's buttons work").await.contains("revert the change"));
-    let grid = "return document.querySelector('#groups canvas').ariaLabel.endsWith('1 rolled back');";
-    browser.wait_until("the rollback in the grid", grid).await;
+    let ladder = "card.querySelectorAll('.step [data-state=rolledBack]').length === 3";
+    browser.wait_until("the rollback in the ladder", &card_script(ladder)).await;
     playground.plugin().ok(&["unfreeze", "--all"]).await.unwrap();
     browser.wait_until("no freeze banner", "return document.getElementById('freezes').innerText === '';").await;
+    selected_rollouts_are_paused_and_rolled_back(&playground, &browser).await;
     let heading = browser.page.find(Locator::Css("h1")).await.unwrap().text().await.unwrap();
     assert_eq!(heading, "playground");
     playground.kill_part("controller-1").await.unwrap();
@@ -91,8 +100,43 @@ async fn search_leads_to_workloads_and_releases(browser: &Browser) {
     click(browser, "tr[data-rollout] a").await;
     let workload = format!("card.querySelector('.workload')?.textContent.includes('{V2}') === true");
     browser.wait_until("the workload", &card_script(&workload)).await;
-    let release = "card.querySelector('.release')?.innerText.includes('Succeeded, accepted') === true";
+    let release = "card.querySelector('.release')?.textContent.includes('Succeeded, accepted') === true";
     browser.wait_until("the release", &card_script(release)).await;
+    click(browser, "#rollout-clusters").await;
+    browser.wait_until("the clusters", "return !document.getElementById('table-section').hidden;").await;
+}
+
+/// Releases two more workloads to the first member, and acts on all rows of the list. `checkout` is already rolled back.
+async fn selected_rollouts_are_paused_and_rolled_back(playground: &Playground, browser: &Browser) {
+    let workloads = &samples::WORKLOADS[1..];
+    for (kind, name) in workloads {
+        let image = samples::image(name, "v2");
+        let payload = format!("workload: {{kind: {kind}, namespace: shop, name: {name}, images: {{app: '{image}'}}}}");
+        let strategy = "{minReadySeconds: 0, canary: {steps: [{setWeight: 10, approval: Required}]}}";
+        apply(playground, &rollout_of(name, &format!("targetClusters: {MEMBERS:?}"), &payload, strategy)).await;
+    }
+    for (_, name) in workloads {
+        wait_for_reason(playground, name, "Approval").await;
+    }
+    browser.run("location.hash = '#namespace=shop';").await.unwrap();
+    browser.wait_until("three rows", "return document.querySelectorAll('tbody .select').length === 3;").await;
+
+    click(browser, ".select[name=ledger]").await;
+    assert!(confirm_dialog(browser, "#selection [value=Pause]", None).await.starts_with("ledger: pause\n"));
+    wait_for_phase(playground, "ledger", Phase::Paused).await;
+    let paused = ["get", "csro", "-o=jsonpath={.items[?(@.spec.paused==true)].metadata.name}"];
+    assert_eq!(playground.kubectl().ok(&paused).await.unwrap(), "ledger");
+
+    browser.wait_until("no selection", "return document.getElementById('selection').hidden;").await;
+    click(browser, "thead .select").await;
+    let effects = confirm_dialog(browser, "#selection [value=Rollback]", Some("one incident")).await;
+    assert!(effects.starts_with("checkout: skipped, nothing to roll back\nedge: roll back from v2"), "{effects}");
+    for (kind, name) in workloads {
+        wait_for_phase(playground, name, Phase::RolledBack).await;
+        let get =
+            ["-n=shop", "get", &format!("{kind}/{name}"), "-o=jsonpath={.spec.template.spec.containers[0].image}"];
+        assert_eq!(kubectl_on(playground, MEMBERS[0], &get).await, samples::image(name, "v1"));
+    }
 }
 
 /// Searches, follows links through every page, and returns to the search with the back button.
@@ -158,13 +202,13 @@ async fn dashboard_login_shows_only_permitted_actions() {
     assert_eq!(browser.run(rows).await.unwrap(), json!(0), "nothing is visible without a login");
 
     browser.log_in(&token("vera").await).await;
-    browser.wait_until("the rollout", &card_script("card.textContent.includes('Waiting for approval')")).await;
+    browser.wait_until("the rollout", &card_script("card.textContent.includes('Awaiting approval')")).await;
     browser.wait_until("the user name", "return document.getElementById('user').textContent.endsWith(':vera');").await;
     let permissions = "return fetch('api/v1/rollouts/checkout/permissions').then((response) => response.json());";
     assert_eq!(browser.run(permissions).await.unwrap(), json!([]));
     let offered = "return [...document.querySelectorAll('[data-action]')].map((button) => button.dataset.action);";
     assert_eq!(browser.run(offered).await.unwrap(), json!(["Review"]));
-    click(&browser, "[data-stage=prod] [data-action=Review]").await;
+    click(&browser, "#verdict [data-action=Review]").await;
     let diff = format!("return document.querySelector('#review .added')?.textContent.includes('{V2}') === true;");
     browser.wait_until("the diff of the stage", &diff).await;
     assert_eq!(browser.accessibility_violations("the review").await, [""; 0]);
@@ -205,11 +249,12 @@ async fn stage_is_shown_and_run_rolls_back_after_success(browser: &Browser) {
     browser.wait_until("the stage as succeeded", &stage).await;
     let version = "card.querySelector('.version').textContent === 'v2' && !card.querySelector('[data-action=Retry]')";
     browser.wait_until("the stage's version, and no retry", &card_script(version)).await;
+    click(browser, "[data-stage=prod] h4 a").await;
     let row = "document.querySelector('tr[data-member]')";
     browser
         .wait_until(
             "the member's stage",
-            &format!("return {row}.querySelector('[data-label=Stage]').textContent === 'prod';"),
+            &format!("return {row}?.querySelector('[data-label=Stage]').textContent === 'prod';"),
         )
         .await;
     assert!(confirm_action(browser, "Rollback", "memory leak").await.starts_with("Rolls back revision"));
@@ -225,18 +270,24 @@ async fn stage_is_shown_and_run_rolls_back_after_success(browser: &Browser) {
 
 /// Clicks an action button, confirms the dialog, and returns the dialog's text.
 async fn confirm_action(browser: &Browser, button: &str, reason: &str) -> String {
-    let selector = format!("[data-action={button}]");
+    confirm_dialog(browser, &format!("[data-action={button}]"), Some(reason)).await
+}
+
+async fn confirm_dialog(browser: &Browser, selector: &str, reason: Option<&str>) -> String {
     browser
         .wait_until(
-            button,
+            selector,
             &format!("return !document.getElementById('action-dialog').open && document.querySelector('{selector}') !== null;"),
         )
         .await;
     // Find and click in one script, because the page may re-render the buttons at any time.
     browser.run(&format!("document.querySelector('{selector}').click();")).await.unwrap();
+    browser.wait_until("the dialog", "return document.getElementById('action-dialog').open;").await;
     let dialog_text = browser.page.find(Locator::Id("action-text")).await.unwrap().text().await.unwrap();
-    assert_eq!(browser.accessibility_violations(button).await, [""; 0]);
-    browser.page.find(Locator::Id("action-reason")).await.unwrap().send_keys(reason).await.unwrap();
+    assert_eq!(browser.accessibility_violations(selector).await, [""; 0]);
+    if let Some(reason) = reason {
+        browser.page.find(Locator::Id("action-reason")).await.unwrap().send_keys(reason).await.unwrap();
+    }
     browser.page.find(Locator::Id("action-confirm")).await.unwrap().click().await.unwrap();
     dialog_text
 }
@@ -264,6 +315,8 @@ async fn user_sees_only_permitted_rollouts(playground: &Playground, browser: &Br
         [("rollouts", 200), ("matrix", 200), ("clusters", 200), ("runs", 200), ("rollouts/basket/history", 200)];
     for (path, status) in filtered.into_iter().chain([
         (run.as_str(), 404),
+        ("rollouts/checkout/runs/2/charts/measurements", 403),
+        ("rollouts/checkout/runs/2/charts/old-version", 403),
         ("rollouts/checkout/history", 403),
         ("rollouts/checkout", 403),
         ("decisions", 403),
@@ -277,6 +330,6 @@ async fn user_sees_only_permitted_rollouts(playground: &Playground, browser: &Br
 
 fn card_script(condition: &str) -> String {
     format!(
-        "const card = document.querySelector('[data-rollout=\"checkout\"]'); return card !== null && ({condition});"
+        "const card = document.querySelector('#rollout[data-name=checkout]:not([hidden])'); return card !== null && ({condition});"
     )
 }

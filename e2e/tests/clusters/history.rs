@@ -7,6 +7,7 @@ use crds::{Phase, RunDetails, RunList, RunOutcome};
 use e2e::harness::TestDir;
 use e2e::playground::{ALL_MEMBERS, Options, Playground};
 use fantoccini::Locator;
+use serde_json::{Value, json};
 
 use crate::common::browser::{Browser, Theme};
 use crate::common::{HIGH_TRAFFIC, apply, controllers, eventually, rollout, start_fleet, stop_fleet, wait_for_phase};
@@ -36,7 +37,7 @@ fn reasons(run_details: &RunDetails) -> Vec<&str> {
 #[tokio::test(flavor = "multi_thread")]
 async fn run_history_has_metrics_and_events_and_outlives_rollout() {
     let dir = TestDir::new("history").unwrap();
-    let rules = serde_json::json!([{"apiGroups": [""], "resources": ["configmaps"]}]);
+    let rules = json!([{"apiGroups": [""], "resources": ["configmaps"]}]);
     let playground =
         start_fleet(Options::new(dir.path(), 3, 1).named(&MEMBERS).with_prometheus().with_manifests("settings", rules))
             .await;
@@ -62,7 +63,7 @@ async fn run_history_has_metrics_and_events_and_outlives_rollout() {
     assert!(failed.spread.unwrap()[0] < 0.95 && failed.members.len() == 1, "{failed:?}");
 
     let mut violations = Vec::new();
-    take_screenshot(&playground, dir.path(), &uid).await;
+    viewers_share_the_queries_of_a_chart(&playground).await;
     for theme in [Theme::Light, Theme::Dark] {
         violations.extend(check_pages(&playground, dir.path(), theme, &uid).await);
     }
@@ -93,14 +94,34 @@ async fn run_history_has_metrics_and_events_and_outlives_rollout() {
     stop_fleet(playground).await;
 }
 
-/// Saves the documentation screenshot of the successful run.
-async fn take_screenshot(playground: &Playground, dir: &std::path::Path, uid: &str) {
-    let browser = Browser::open(dir).await;
-    browser.page.goto(&format!("{}#run={uid}/1", playground.state().dashboard.unwrap())).await.unwrap();
-    browser.wait_until("the good run", "return document.querySelector('figure canvas') !== null;").await;
-    browser.save_screenshot("run").await;
-    browser.page.clone().close().await.unwrap();
+async fn viewers_share_the_queries_of_a_chart(playground: &Playground) {
+    const VIEWERS: u32 = 100;
+    let url = format!("{}/api/v1/rollouts/checkout/runs/2/charts/old-version", controllers::dashboard_url(playground));
+    let before = count_range_queries(playground).await;
+    for _ in 0..VIEWERS {
+        let ranges: Value = reqwest::get(&url).await.unwrap().json().await.unwrap();
+        assert_eq!((&ranges[0]["period"], &ranges[0]["metric"]), (&json!("before"), &json!("success-rate")));
+        let rate = ranges[0]["points"].as_array().and_then(|points| points.last()?[1].as_f64());
+        assert!(rate.is_some_and(|rate| (0.995..=1.0).contains(&rate)), "{ranges}");
+    }
+    let sent = count_range_queries(playground).await - before;
+    assert!((1..VIEWERS).contains(&sent), "{VIEWERS} viewers caused {sent} range queries");
 }
+
+/// Returns the number of range queries that Prometheus has answered.
+async fn count_range_queries(playground: &Playground) -> u32 {
+    let url = format!("{}/metrics", playground.state().prometheus.unwrap().trim_end_matches('/'));
+    let metrics = reqwest::get(url).await.unwrap().text().await.unwrap();
+    let series = r#"prometheus_http_requests_total{code="200",handler="/api/v1/query_range"} "#;
+    metrics.lines().find_map(|line| line.strip_prefix(series)?.parse().ok()).unwrap_or(0)
+}
+
+/// The page of the rolled-back run has the failed value, and the old version before the run and after its rollback.
+const SHOWS_ROLLBACK: &str = "const chart = document.querySelector('#rollout-charts [data-metric=success-rate]');
+    return document.querySelector('.verdict.tone-bad') !== null && chart?.dataset.tone === 'bad'
+        && parseFloat(chart.querySelector('.value b').textContent) < 95 && chart.querySelector('canvas') !== null
+        && ['before', 'after'].every((period) => chart.dataset.ranges.includes(period))
+        && document.querySelectorAll('.step [data-state=rolledBack]').length === 1;";
 
 async fn check_pages(playground: &Playground, dir: &std::path::Path, theme: Theme, uid: &str) -> Vec<String> {
     let mut violations = Vec::new();
@@ -122,6 +143,9 @@ async fn check_pages(playground: &Playground, dir: &std::path::Path, theme: Them
         ] {
             browser.page.goto(&format!("{url}#{fragment}")).await.unwrap();
             browser.wait_until(page, &format!("return document.body.dataset.page === '{page}';")).await;
+            if page == "rollout" {
+                browser.wait_until("the evidence of the rollback", SHOWS_ROLLBACK).await;
+            }
             if page == "cluster" {
                 let script =
                     "return document.querySelector('#changes [data-kind=Update]')?.innerText.includes('<unknown>');";
@@ -155,8 +179,7 @@ pub async fn assert_check_is_shown(playground: &Playground, rollout: &str, evide
     let uid = playground.kubectl().ok(&["get", "csro", rollout, "-o=jsonpath={.metadata.uid}"]).await.unwrap();
     let browser = Browser::open(playground.dir()).await;
     browser.page.goto(&format!("{}/#run={uid}/1", controllers::dashboard_url(playground))).await.unwrap();
-    let script =
-        format!("return document.getElementById('run-charts').innerText.includes({});", serde_json::json!(evidence));
+    let script = format!("return document.getElementById('run-charts').innerText.includes({});", json!(evidence));
     browser.wait_until(evidence, &script).await;
     browser.save_screenshot(rollout).await;
     assert_eq!(browser.accessibility_violations(rollout).await, [""; 0]);

@@ -187,7 +187,7 @@ async fn check_unreached_member(playground: &Playground) {
     assert!(!assignments.contains(NAME), "{assignments}");
 }
 
-const APPROVE_BUTTON: &str = "document.querySelector('[data-stage=prod] [data-action=Approve]')";
+const APPROVE_BUTTON: &str = "document.querySelector('#verdict [data-action=Approve]')";
 
 /// Checks the pipeline and the review of the approval on a phone and on a wide screen, and saves their screenshots.
 async fn check_page(browser: &Browser, theme: Theme) {
@@ -199,7 +199,7 @@ async fn check_page(browser: &Browser, theme: Theme) {
     browser.wait_until("a version in each stage", &is_rendered).await;
     for (width, device) in [(390, "phone"), (1280, "wide")] {
         let name = format!("{theme:?}-{device}").to_lowercase();
-        browser.page.set_window_size(width, 900).await.unwrap();
+        browser.page.set_window_size(width, 960).await.unwrap();
         assert_eq!(browser.accessibility_violations(&format!("pipeline-{name}")).await, [""; 0]);
         browser.save_screenshot(&format!("pipeline-{name}")).await;
         open_review(browser).await;
@@ -217,7 +217,9 @@ async fn open_review(browser: &Browser) {
     let is_loaded = format!(
         "const texts = (selector) => [...document.querySelectorAll(selector)].map((node) => node.textContent).join();
         return texts('#review .removed').includes('{V2}') && texts('#review .added').includes('{V3}')
-            && texts('#review').includes('success-rate');"
+            && /Success rate.* on {EAST},/.test(texts('[data-measured=staging]'))
+            && /Success rate.* on {WEST},/.test(texts('[data-measured=canary]'))
+            && texts('[data-measured=prod]').endsWith('nothing was measured');"
     );
     browser.wait_until("the diff and the evidence", &is_loaded).await;
 }

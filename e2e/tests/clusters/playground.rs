@@ -143,7 +143,8 @@ async fn demo_succeeds_and_leaves_no_processes() {
     assert!(text.contains("checkout finished as expected: Succeeded"), "{text}");
     assert_eq!(text.matches("checkout finished as expected: RolledBack").count(), 3, "{text}");
     assert!(text.contains("Canary: 1 of 3 pods"), "{text}");
-    assert!(text.contains("this may be a warm-up"), "{text}");
+    assert!(text.matches("this may be a warm-up").count() > 2, "a long wait repeats its status: {text}");
+    assert!(text.find("success-rate failed") < text.find("Scenario 3") && !text.contains("increase("), "{text}");
     assert!(text.contains("Status: Rolled back: metric mean-duration failed"), "{text}");
     let status =
         text.lines().find(|line| line.contains("Status: Rolled back: metric success-rate failed")).expect(&text);

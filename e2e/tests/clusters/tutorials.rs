@@ -1,10 +1,13 @@
 //! Runs every command in the tutorials verbatim, page by page.
 
 use e2e::harness::TestDir;
+use e2e::playground::Playground;
 
+use crate::common::browser::Browser;
 use crate::common::docs::{Shell, shell_blocks};
 use crate::common::local_dashboard::LocalDashboard;
-use crate::common::{TIMEOUT, assert_contains_all, members_with, shared};
+use crate::common::{TIMEOUT, assert_contains_all, controllers, members_with, shared};
+use crate::default_gate::wait_for_baseline;
 
 /// The pages in reading order, and the image tag that every member runs after each.
 const PAGES: [(&str, &str); 3] = [
@@ -27,11 +30,15 @@ fn tutorial_commands_work_verbatim() {
         let shell = Shell::new(dir.path(), &[playground.dir()]);
         let dashboard = LocalDashboard::open(&playground.plugin()).await;
         dashboard.get("/").await.unwrap().text().await.unwrap();
+        wait_for_baseline(playground).await;
         let mut output = String::new();
         for (name, tag) in PAGES {
             let page = std::fs::read_to_string(pages.join(name)).unwrap();
             for commands in shell_blocks(&page) {
                 output.push_str(&shell.run(commands).await);
+            }
+            if page.contains("images/run.png") {
+                show_first_run(playground).await;
             }
             let image = format!("registry.example.com/checkout:{tag}");
             // A page takes long enough for the controller to close an idle connection.
@@ -45,6 +52,18 @@ fn tutorial_commands_work_verbatim() {
         );
         plugin_works_in_terminals_and_scripts(&shell).await;
     });
+}
+
+/// Opens the run that the first tutorial has a picture of.
+async fn show_first_run(playground: &Playground) {
+    let uid = playground.kubectl().ok(&["get", "csro", "checkout", "-o=jsonpath={.metadata.uid}"]).await.unwrap();
+    let browser = Browser::open(playground.dir()).await;
+    browser.page.goto(&format!("{}/#run={uid}/1", controllers::dashboard_url(playground))).await.unwrap();
+    let script = "return document.getElementById('run-heading').textContent === 'checkout v2, run 1'
+        && document.querySelector('#run[data-outcome=Succeeded] canvas') !== null;";
+    browser.wait_until("the first run", script).await;
+    browser.save_screenshot("run").await;
+    browser.page.clone().close().await.unwrap();
 }
 
 async fn plugin_works_in_terminals_and_scripts(shell: &Shell) {

@@ -17,6 +17,8 @@ pub(crate) mod evidence;
 pub(crate) mod holds;
 pub(crate) mod lag;
 pub(crate) mod live_images;
+pub(crate) mod old_version;
+pub(crate) mod outlook;
 pub(crate) mod preflight;
 pub(crate) mod quiet;
 mod received_alerts;

@@ -8,6 +8,7 @@ mod conditions;
 pub(crate) mod notifications;
 pub(crate) mod policies;
 pub(crate) mod reason;
+pub(crate) mod steps;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,7 @@ use crds::{
 use crate::analysis::warnings::gate_warnings;
 use crate::analysis::window::window_result;
 use crate::analysis::{GateEvaluation, mode_without_gate};
-use crate::common::{MemberName, RolloutName, StageName, Timestamp, format};
+use crate::common::{MemberName, RolloutName, RunNumber, StageName, Timestamp, format};
 use crate::gate::QueryEvidence;
 use crate::holds::rollback::incomplete_rollback;
 use crate::holds::{may_enter_stage, may_observe};
@@ -50,6 +51,8 @@ pub struct Summary {
     pub status: ClusterScopeRolloutStatus,
     /// The `Accepted`, `Ready`, `Reconciling`, `Stalled`, `Degraded` and `Complete` conditions, in this order.
     pub conditions: Vec<ConditionSummary>,
+    /// The entries of `status.runs` that do not continue without an operator or a fix.
+    pub held_runs: BTreeSet<RunNumber>,
 }
 
 /// A condition without timestamps.
@@ -83,7 +86,8 @@ pub fn summarize(state: &RolloutState, inputs: &Inputs) -> Summary {
         catch_up_hold,
         gates,
     };
-    Summary { status: view.status(), conditions: conditions::build_conditions(&view) }
+    let held_runs = state.active_runs().filter(|run| view.run_waiting(run).is_hold()).map(|run| run.number).collect();
+    Summary { status: view.status(), conditions: conditions::build_conditions(&view), held_runs }
 }
 
 /// The data from which the status and all conditions are built.
@@ -259,15 +263,19 @@ impl StatusView<'_> {
         status
     }
 
-    fn run_status(&self, run: &Run) -> RunStatus {
+    fn run_waiting(&self, run: &Run) -> WaitingOn {
         let view = self.rollout_view.of(run);
         // A run that is about to be replaced waits for whatever holds its replacement.
         let is_shared = self.current_run().is_some_and(|current| current.id == run.id)
             || may_observe(view).err() == Some(WaitingOn::Decision);
-        let waiting = match &self.waiting {
+        match &self.waiting {
             Some(waiting) if is_shared => waiting.clone(),
             _ => reason::run_reason(view),
-        };
+        }
+    }
+
+    fn run_status(&self, run: &Run) -> RunStatus {
+        let waiting = self.run_waiting(run);
         let waiting_on = self.waiting_with_queries(&waiting, Some(run));
         let passed = run.stages.iter().filter(|stage| stage.has_succeeded());
         RunStatus {

@@ -58,6 +58,7 @@ fn to_query_result(result: QueryOutput) -> QueryResult {
     match result {
         QueryOutput::Vector(series) => QueryResult::Values(series.into_iter().map(|(_, value)| value).collect()),
         QueryOutput::Scalar(value) => QueryResult::Values(vec![value]),
+        QueryOutput::Range(_) => QueryResult::Failed("the result is a range".to_owned()),
         QueryOutput::Failed(failure) if failure.is_outage() => QueryResult::Unavailable(failure.to_string()),
         QueryOutput::Failed(failure) => QueryResult::Failed(failure.to_string()),
     }

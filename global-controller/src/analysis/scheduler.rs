@@ -285,11 +285,12 @@ async fn measure(
     let mut completed: Vec<_> = completed
         .map(|((request, results), sample)| CompletedMeasurement { request, results, sample: sample.as_ref() })
         .collect();
-    // Several runs are measured together, and each has its own history.
-    completed.sort_by_key(|measurement| measurement.request.gate.run);
+    // Several runs and stages are measured together, and each has its own history.
+    let history_of = |one: &CompletedMeasurement<'_>| (one.request.gate.run, one.request.stage.clone());
+    completed.sort_by_cached_key(history_of);
     let history_ops: Vec<Op> = completed
-        .chunk_by(|left, right| left.request.gate.run == right.request.gate.run)
-        .flat_map(|of_run| round_ops(uid, of_run, &previous_samples))
+        .chunk_by(|left, right| history_of(left) == history_of(right))
+        .flat_map(|of_stage| round_ops(uid, of_stage, &previous_samples))
         .collect();
     all_samples.extend(samples.into_iter().flatten());
     let now = clock::now();
@@ -300,7 +301,7 @@ async fn measure(
     (all_samples, history_ops)
 }
 
-/// Returns the operations that add the measurements of one run to its history.
+/// Returns the operations that add the measurements of one stage to the history of its run.
 fn round_ops(uid: &str, completed: &[CompletedMeasurement<'_>], previous_samples: &Samples) -> Vec<Op> {
     let Some(round) = build_round(completed) else { return Vec::new() };
     // A check that runs once has only this round, so it decides how long the round is kept.

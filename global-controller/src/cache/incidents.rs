@@ -215,7 +215,7 @@ impl Caches {
         let waiting_on = Some(WaitingOnStatus { next_steps, ..WaitingOnStatus::new(Reason::Invalid, message.clone()) });
         let mut status = ClusterScopeRolloutStatus { waiting_on, ..previous_status };
         status.clear_available_actions();
-        Summary { status, conditions }
+        Summary { status, conditions, held_runs: BTreeSet::new() }
     }
 }
 

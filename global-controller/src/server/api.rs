@@ -8,6 +8,7 @@ pub(crate) mod alerts;
 #[cfg(test)]
 mod api_test;
 mod changes;
+mod charts;
 mod health;
 mod history;
 mod pages;
@@ -117,6 +118,7 @@ pub(crate) fn router(
         .with_state(state)
         .route("/api/v1/plan", plan_route)
         .route("/api/v1/rollouts/{name}/runs/{run}/diff", plan::diff_route(context))
+        .merge(charts::routes(context))
         .merge(health::routes(context, identity))
         .merge(rollout_client::dashboard_api::routes())
         .merge(authenticator.routes())

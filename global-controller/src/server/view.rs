@@ -6,6 +6,7 @@
 mod freezes;
 mod images;
 mod index;
+mod ladder;
 mod membership;
 mod pages;
 mod placement;

@@ -146,9 +146,11 @@ pub(crate) fn record_round(
     let is_first_of_minute =
         previous_sample.is_none_or(|previous_sample| minute(previous_sample.at) != minute(sample.at));
     let name = rounds_partition(uid, sample.gate.run.get());
+    let record_name = format!("round-{}", round.stage);
     let put = |retention| {
         records::put(
-            JournalPartition { retention, name: &name }.key(journal_time(Timestamp::from_millis(round.at)), "round"),
+            JournalPartition { retention, name: &name }
+                .key(journal_time(Timestamp::from_millis(round.at)), &record_name),
             round,
         )
     };

@@ -17,6 +17,8 @@ use crate::{controller, output};
 
 /// The maximum number of results that are listed for a Job or web check.
 const MAX_CHECKS: usize = 10;
+/// The maximum number of clusters that are named for a metric.
+const MAX_CLUSTERS: usize = 5;
 
 /// The indentation of the lines below an event or a check.
 const INDENT: &str = "          ";
@@ -194,6 +196,7 @@ fn format_metric(name: &str, measurements: &[&MetricRound], options: RunOutput) 
     let baseline = baseline.map(|value| format!(", baseline {}", format_value(value, unit))).unwrap_or_default();
     let rounds = if measurements.len() == 1 { "1 round".to_owned() } else { format!("{} rounds", measurements.len()) };
     let mut text = format!("Metric {name}: {rounds}, {failed_rounds} failed{range}{baseline}\n");
+    text += &format_clusters(measurements);
     match measurements.iter().rfind(|round| !round.queries.is_empty()) {
         // Queries are not wrapped, so that they can be copied.
         Some(round) if options.verbose => {
@@ -215,6 +218,18 @@ fn format_metric(name: &str, measurements: &[&MetricRound], options: RunOutput) 
         }
     }
     text
+}
+
+/// Names the clusters that the values came from. Empty if the metric names none.
+fn format_clusters(measurements: &[&MetricRound]) -> String {
+    let known: BTreeSet<_> = measurements.iter().flat_map(|round| round.members.keys()).collect();
+    let total = measurements.iter().map(|round| round.clusters).fold(known.len(), usize::max);
+    let names: Vec<_> = known.into_iter().take(MAX_CLUSTERS).map(String::as_str).collect();
+    match total - names.len() {
+        _ if names.is_empty() => String::new(),
+        0 => wrap("  Clusters: ", &names.join(", ")),
+        more => wrap("  Clusters: ", &format!("{} and {more} more", names.join(", "))),
+    }
 }
 
 /// Formats a measured value with its unit. A ratio is rounded down, so that a failing one never reads as its minimum.
@@ -277,6 +292,14 @@ mod tests {
             };
             let text = format_metric("m", &[&round], RunOutput { format: Format::Table, verbose: false });
             assert_eq!(text, format!("Metric m: 1 round, 0 failed, {expected}\n"));
+        }
+    }
+
+    #[test]
+    fn metric_names_the_clusters_that_it_measured() {
+        for (clusters, expected) in [(2, "  Clusters: east, west\n"), (200, "  Clusters: east, west and 198 more\n")] {
+            let members = [("east".to_owned(), 1.0), ("west".to_owned(), 1.0)].into();
+            assert_eq!(format_clusters(&[&MetricRound { members, clusters, ..MetricRound::default() }]), expected);
         }
     }
 

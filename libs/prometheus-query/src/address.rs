@@ -104,10 +104,10 @@ impl Address {
         !self.0.username().is_empty() || self.0.password().is_some()
     }
 
-    /// Returns the URL of the API endpoint for instant queries.
-    pub(crate) fn query_url(&self) -> Url {
+    /// Returns the URL of an API endpoint, such as `query`.
+    pub(crate) fn endpoint_url(&self, endpoint: &str) -> Url {
         let mut url = self.0.clone();
-        url.set_path(&format!("{}/api/v1/query", self.0.path().trim_end_matches('/')));
+        url.set_path(&format!("{}/api/v1/{endpoint}", self.0.path().trim_end_matches('/')));
         url
     }
 }
@@ -145,7 +145,7 @@ mod tests {
             ("me:secret@a/query", "https://me:secret@a/query/api/v1/query"),
             ("[::1]:9090", "http://[::1]:9090/api/v1/query"),
         ] {
-            assert_eq!(Address::parse(text).unwrap().query_url().as_str(), expected);
+            assert_eq!(Address::parse(text).unwrap().endpoint_url("query").as_str(), expected);
         }
         assert!(Address::parse_preferring_https("a:9090").unwrap().is_https());
     }

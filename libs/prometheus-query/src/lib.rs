@@ -1,4 +1,4 @@
-//! Sends a single instant query to a Prometheus-compatible server and parses the response.
+//! Sends a single query to a Prometheus-compatible server and parses the response.
 //!
 //! Both the controller and the agent use this crate. Choosing the server, retrying and interpreting the result are up
 //! to the caller.
@@ -12,5 +12,5 @@ mod request;
 mod response;
 
 pub use address::{Address, AddressError};
-pub use request::{QueryRequest, send_query};
+pub use request::{QueryRange, QueryRequest, send_query};
 pub use response::{AttemptResult, Labels, QueryFailure, QueryOutput, ServerHealth, parse_response, with_causes};

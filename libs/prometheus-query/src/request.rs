@@ -7,7 +7,8 @@ use reqwest::{Client, RequestBuilder};
 
 use crate::address::Address;
 use crate::response::{
-    AttemptResult, QueryFailure, QueryOutput, ServerHealth, parse_response, truncate_message, with_causes,
+    AttemptResult, QueryFailure, QueryOutput, ServerHealth, parse_range_response, parse_response, truncate_message,
+    with_causes,
 };
 
 /// Maximum response size. One series for each of 10,000 members takes a third of it.
@@ -31,6 +32,17 @@ pub struct QueryRequest<'a> {
     pub query: &'a str,
     /// When to evaluate the query, in Unix milliseconds.
     pub at_millis: i64,
+    /// Makes this a range query that ends at `at_millis`.
+    pub range: Option<QueryRange>,
+}
+
+/// The evaluation times of a range query.
+#[derive(Clone, Copy, Debug)]
+pub struct QueryRange {
+    /// The first one, in Unix milliseconds.
+    pub start_millis: i64,
+    /// The seconds between two of them, at least 1.
+    pub step_seconds: i64,
 }
 
 /// Sends the query once. A server that does not respond within `time_limit` counts as unhealthy. `client` should not
@@ -42,12 +54,21 @@ pub async fn send_query(
     request: QueryRequest<'_>,
     time_limit: Duration,
 ) -> AttemptResult {
-    let parameters = vec![
-        ("time", format!("{}.{:03}", request.at_millis.div_euclid(1000), request.at_millis.rem_euclid(1000))),
-        ("query", request.query.to_owned()),
-        ("timeout", format!("{}ms", server_timeout_millis(time_limit))),
-    ];
-    let url = address.query_url();
+    let seconds = |millis: i64| format!("{}.{:03}", millis.div_euclid(1000), millis.rem_euclid(1000));
+    let mut parameters = match request.range {
+        None => vec![("time", seconds(request.at_millis))],
+        Some(QueryRange { start_millis, step_seconds }) => {
+            vec![
+                ("start", seconds(start_millis)),
+                ("end", seconds(request.at_millis)),
+                ("step", step_seconds.to_string()),
+            ]
+        }
+    };
+    parameters.push(("query", request.query.to_owned()));
+    parameters.push(("timeout", format!("{}ms", server_timeout_millis(time_limit))));
+    let url = address.endpoint_url(if request.range.is_some() { "query_range" } else { "query" });
+    let parse = if request.range.is_some() { parse_range_response } else { parse_response };
     let send = |parameters: &[(&str, String)]| {
         let mut form = url.clone();
         form.query_pairs_mut().clear().extend_pairs(parameters);
@@ -55,7 +76,7 @@ pub async fn send_query(
         let requests =
             [post.body(form.query().unwrap_or_default().to_owned()), client.get(url.clone()).query(parameters)];
         let [post, get] = requests.map(|request| request.headers(headers.clone()));
-        execute(post, get)
+        execute(post, get, parse)
     };
     let mut extended = parameters.clone();
     extended.extend(EXACT_RESULTS.map(|(name, value)| (name, value.to_owned())));
@@ -82,7 +103,7 @@ fn server_timeout_millis(time_limit: Duration) -> i64 {
 
 /// Sends the query and reads the whole response. Uses POST, because queries may be long, and falls back to GET if the
 /// server does not support it, or if an RBAC proxy forbids it as a write.
-async fn execute(post: RequestBuilder, get: RequestBuilder) -> AttemptResult {
+async fn execute(post: RequestBuilder, get: RequestBuilder, parse: fn(u16, &[u8]) -> AttemptResult) -> AttemptResult {
     let response = match post.send().await {
         Ok(rejected) if matches!(rejected.status().as_u16(), 403 | 405 | 501) => get.send().await,
         other => other,
@@ -93,7 +114,7 @@ async fn execute(post: RequestBuilder, get: RequestBuilder) -> AttemptResult {
     };
     let status = response.status().as_u16();
     match read_body(response).await {
-        Ok(Some(body)) => parse_response(status, &body),
+        Ok(Some(body)) => parse(status, &body),
         Ok(None) => (QueryOutput::Failed(QueryFailure::TooLarge { limit: MAX_RESPONSE_BYTES }), ServerHealth::Healthy),
         Err(error) => (QueryOutput::Failed(QueryFailure::Unreachable(format_causes(&error))), ServerHealth::Unhealthy),
     }

@@ -20,13 +20,15 @@ const QUERY_WARNING_PREFIX: &str = "PromQL warning";
 /// Labels of a series.
 pub type Labels = BTreeMap<String, String>;
 
-/// The result of an instant query.
+/// The result of a query.
 #[derive(Clone, Debug, PartialEq)]
 pub enum QueryOutput {
     /// Zero or more series, sorted by labels. Values may be NaN or infinite.
     Vector(Vec<(Labels, f64)>),
     /// A single number without labels; may be NaN or infinite.
     Scalar(f64),
+    /// The first series of a range query, as (Unix seconds, value). An instant query never has this result.
+    Range(Vec<(f64, f64)>),
     /// The query failed.
     Failed(QueryFailure),
 }
@@ -121,15 +123,26 @@ pub enum ServerHealth {
 /// A response and what it revealed about the server's health.
 pub type AttemptResult = (QueryOutput, ServerHealth);
 
-/// Parses a complete HTTP response.
+/// Parses a complete HTTP response to an instant query.
 pub fn parse_response(status: u16, body: &[u8]) -> AttemptResult {
+    parse_envelope(status, body, from_data)
+}
+
+pub(crate) fn parse_range_response(status: u16, body: &[u8]) -> AttemptResult {
+    parse_envelope(status, body, |result| {
+        let samples = result.data().as_matrix().and_then(|all| all.first()).map_or(&[][..], |series| series.samples());
+        QueryOutput::Range(samples.iter().map(|sample| (sample.timestamp(), sample.value())).collect())
+    })
+}
+
+fn parse_envelope(status: u16, body: &[u8], read_data: fn(PromqlResult) -> QueryOutput) -> AttemptResult {
     let parsed = serde_json::from_slice::<Envelope>(body);
     if let Some(reason) = parsed.as_ref().err().and_then(|_| rejection(status, body)) {
         return (QueryOutput::Failed(QueryFailure::BadQuery(reason)), ServerHealth::Healthy);
     }
     match parsed {
         Ok(Envelope::Success { data, warnings }) if (200..300).contains(&status) => {
-            let response = warnings.failure().map_or_else(|| from_data(data), QueryOutput::Failed);
+            let response = warnings.failure().map_or_else(|| read_data(data), QueryOutput::Failed);
             (response, ServerHealth::Healthy)
         }
         Ok(Envelope::Error(error)) => from_error(status, &error),

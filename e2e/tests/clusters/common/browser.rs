@@ -83,6 +83,7 @@ impl Browser {
     /// Saves a screenshot in the directory named by `SCREENSHOTS`, if set (`make screenshots`).
     pub async fn save_screenshot(&self, name: &str) {
         if let Some(dir) = std::env::var_os("SCREENSHOTS") {
+            self.run("document.documentElement.style.scrollbarWidth = 'none';").await.unwrap();
             let file = Path::new(&dir).join(format!("{name}.png"));
             std::fs::write(file, self.page.screenshot().await.unwrap()).unwrap();
         }

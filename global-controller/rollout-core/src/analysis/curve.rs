@@ -2,12 +2,13 @@
 //!
 //! A round ([`MeasurementRound`]) holds the measurements taken at one time, and is one point in a chart.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{CheckResult, MeasurementRound, MetricRound, MetricUnit, QueryResult, Verdict};
 
 use super::baselines::read_value;
 use super::request::MeasurementRequest;
+use crate::common::MemberName;
 use crate::gate::baseline::{DurationMeasurement, median};
 use crate::gate::measure::parse_request_counts;
 use crate::gate::sample::CheckPhase;
@@ -15,6 +16,8 @@ use crate::gate::{Rule, Sample, SampleKey};
 
 /// The maximum number of per-member values that a round stores for each metric.
 const MAX_MEMBERS: usize = 100;
+/// The number of members that a chart names.
+const MAX_WORST: usize = 3;
 /// The maximum number of check results that a round stores for each metric.
 const MAX_CHECKS: usize = 10;
 
@@ -36,71 +39,97 @@ impl<'a> CompletedMeasurement<'a> {
     }
 }
 
-/// Combines the measurements taken at one time into a round for the history. Returns `None` if nothing was measured.
+/// Combines the measurements of one stage at one time into a round for the history. Returns `None` if nothing was measured.
 pub fn build_round(completed: &[CompletedMeasurement<'_>]) -> Option<MeasurementRound> {
     let first = completed.iter().find(|item| item.recorded_sample().is_some())?;
-    let step = i64::try_from(first.request.step_number).unwrap_or(i64::MAX);
-    let mut values: BTreeMap<&str, Vec<(String, f64, Verdict)>> = BTreeMap::new();
-    let mut baselines: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
-    let mut round = MeasurementRound {
+    let mut by_metric: BTreeMap<&str, (&Rule, Vec<_>)> = BTreeMap::new();
+    for item in completed.iter().filter(|item| item.recorded_sample().is_some()) {
+        let Some(metric) = item.request.metric() else { continue };
+        by_metric.entry(&metric.name).or_insert((&metric.rule, Vec::new())).1.push(item);
+    }
+    let metrics =
+        by_metric.into_iter().map(|(name, (rule, items))| (name.to_owned(), build_metric_round(rule, &items)));
+    Some(MeasurementRound {
         at: first.request.at.as_millis(),
         stage: first.request.stage.to_string(),
-        step,
-        metrics: BTreeMap::new(),
-    };
+        step: i64::try_from(first.request.step_number).unwrap_or(i64::MAX),
+        metrics: metrics.collect(),
+    })
+}
+
+/// The value of one series.
+struct SeriesValue<'a> {
+    member: Option<&'a MemberName>,
+    verdict: Verdict,
+    is_at_risk: bool,
+    value: f64,
+    baseline: Option<f64>,
+}
+
+fn build_metric_round(rule: &Rule, completed: &[&CompletedMeasurement<'_>]) -> MetricRound {
+    let mut round = empty_round(rule);
+    let mut members = BTreeSet::new();
+    let mut values = Vec::new();
     for item in completed {
-        let Some(((key, sample), metric)) = item.recorded_sample().zip(item.request.metric()) else { continue };
-        let metric_round = round.metrics.entry(metric.name.clone()).or_insert_with(|| empty_round(&metric.rule));
+        let Some((key, sample)) = item.sample else { continue };
+        members.extend(&key.member);
         let count = match sample.verdict {
-            Verdict::Pass => &mut metric_round.passed,
-            Verdict::Fail => &mut metric_round.failed,
-            Verdict::Inconclusive | Verdict::NoData => &mut metric_round.unknown,
+            Verdict::Pass => &mut round.passed,
+            Verdict::Fail => &mut round.failed,
+            Verdict::Inconclusive | Verdict::NoData => &mut round.unknown,
         };
         *count += 1;
-        if metric.rule.check().is_some() {
-            add_check(&mut metric_round.checks, key, sample);
-        } else if sample.verdict == Verdict::Fail && metric_round.queries.is_empty() {
-            metric_round.queries.clone_from(&sample.queries);
+        let is_at_risk = sample.is_at_risk(rule, completed.len());
+        round.at_risk += u32::from(is_at_risk);
+        if rule.check().is_some() {
+            add_check(&mut round.checks, key, sample);
+        } else if sample.verdict == Verdict::Fail && round.queries.is_empty() {
+            round.queries.clone_from(&sample.queries);
         }
         let Some((value, control)) = chart_values(item, sample) else { continue };
-        metric_round.control = control;
-        if let (Some(control), Rule::Drop { max_drop, .. }) = (control, &metric.rule) {
-            metric_round.at_least = Some(control - max_drop.ratio());
+        round.control = control;
+        if let (Some(control), Rule::Drop { max_drop, .. }) = (control, rule) {
+            round.at_least = Some(control - max_drop.ratio());
         }
         let context = item.request.refine_context(item.results).ok().flatten().unwrap_or(item.request.context);
-        let baseline = context.baseline.and_then(|baseline| match metric.rule {
+        let baseline = context.baseline.and_then(|baseline| match rule {
             Rule::SuccessRate { .. } => Some(baseline.requests.success_rate()),
             Rule::Duration { .. } => baseline.duration,
             _ => baseline.value,
         });
-        baselines.entry(&metric.name).or_default().extend(baseline);
-        if let Some((baseline, max_slowdown)) = baseline.zip(metric.rule.max_slowdown()) {
-            // Each member has its own limit. A value above the line is above all of them.
-            let limit = DurationMeasurement::limit(baseline, max_slowdown);
-            metric_round.at_most = Some(metric_round.at_most.map_or(limit, |other| other.max(limit)));
-        }
-        let member = key.member.clone().unwrap_or_default();
-        values.entry(&metric.name).or_default().push((member.to_string(), value, sample.verdict));
+        values.push(SeriesValue { member: key.member.as_ref(), verdict: sample.verdict, is_at_risk, value, baseline });
     }
-    for (metric, mut values) in values {
-        let Some(metric_round) = round.metrics.get_mut(metric) else { continue };
-        metric_round.baseline = baselines.remove(metric).and_then(median);
-        values.sort_by(|(_, item, _), (_, other, _)| item.total_cmp(other));
-        let value_at = |index: usize| values.get(index).map_or(0.0, |(_, value, _)| *value);
-        metric_round.spread = Some([value_at(0), value_at(values.len() / 2), value_at(values.len() - 1)]);
-        // With only an upper limit, as for a latency, the highest values are the worst.
-        if metric_round.at_least.is_none() && metric_round.at_most.is_some() {
-            values.reverse();
-        }
-        // Failed members first, then those closest to the threshold. The sort is stable.
-        values.sort_by_key(|(_, _, verdict)| *verdict != Verdict::Fail);
-        let member_values = values.into_iter().filter(|(member, ..)| !member.is_empty()).take(MAX_MEMBERS);
-        for (member, value, _) in member_values {
-            // A member with several workloads shows the worst.
-            metric_round.members.entry(member).or_insert(value);
-        }
+    round.clusters = members.len();
+    add_values(&mut round, rule, values);
+    round
+}
+
+/// Adds the worst value of each member, so that neither its old pods nor its other workloads dilute a bad canary.
+fn add_values(round: &mut MetricRound, rule: &Rule, mut values: Vec<SeriesValue<'_>>) {
+    values.sort_by(|one, other| one.value.total_cmp(&other.value));
+    // Without a lower limit, as for a latency, the highest values are the worst.
+    if round.at_least.is_none() {
+        values.reverse();
     }
-    Some(round)
+    // The sort is stable, and `false` sorts first.
+    values.sort_by_key(|one| (one.verdict != Verdict::Fail, !one.is_at_risk));
+    let mut seen = BTreeSet::new();
+    values.retain(|one| seen.insert(one.member));
+
+    // Each series has its own limit. The line must be below a series at risk, and otherwise above all of them.
+    let compared = if round.at_risk > 0 { 1 } else { values.len() };
+    let baselines: Vec<f64> = values.iter().take(compared).filter_map(|one| one.baseline).collect();
+    if let Some(max_slowdown) = rule.max_slowdown() {
+        round.at_most = baselines.iter().map(|one| DurationMeasurement::limit(*one, max_slowdown)).reduce(f64::max);
+    }
+    round.baseline = median(baselines);
+
+    let named = values.iter().filter_map(|one| Some((one.member?.to_string(), one.value)));
+    round.worst = named.clone().map(|(member, _)| member).take(MAX_WORST).collect();
+    round.members = named.take(MAX_MEMBERS).collect();
+    let numbers = || values.iter().map(|one| one.value);
+    round.spread = median(numbers().collect())
+        .map(|middle| [numbers().fold(middle, f64::min), middle, numbers().fold(middle, f64::max)]);
 }
 
 /// Adds the result of a check. Beyond [`MAX_CHECKS`], those that passed are dropped first, and those that failed last.
@@ -213,7 +242,8 @@ mod tests {
         assert_eq!((errors.passed, errors.failed, errors.unknown), (125, 25, 0));
         assert_eq!((errors.at_least, errors.at_most, errors.unit), (None, Some(0.25), None));
         assert_eq!(errors.spread, Some([0.0, 0.15, 0.298]));
-        assert_eq!(errors.members.len(), 100);
+        assert_eq!((errors.members.len(), errors.clusters, errors.at_risk), (100, 150, 25));
+        assert_eq!(errors.worst, ["m149", "m148", "m147"]);
         assert!(errors.members.contains_key("m149") && errors.members.contains_key("m050"));
         assert!(!errors.members.contains_key("m049"), "m049 neither failed nor is close to the threshold");
     }

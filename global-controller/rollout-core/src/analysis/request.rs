@@ -46,8 +46,8 @@ pub struct MeasurementRequest {
     pub key: SampleKey,
     /// The gate that the measurement counts toward.
     pub gate: GateId,
-    /// The stage under which the history lists the measurement.
-    pub(crate) stage: StageName,
+    /// The stage of the measured members, which the run may have left.
+    pub stage: StageName,
     /// The 1-based step number under which the history lists the measurement.
     pub(crate) step_number: usize,
     /// The analysis that the gate is a part of.

@@ -349,7 +349,11 @@ fn build_request(
     };
     let context = SeriesContext { discovery, ..build_context(series, active, controls.slowdown, state, now) };
     let purpose = RequestPurpose::Measure(Box::new(metric.clone()));
+    // While a run waits at the entry of prod, it keeps measuring staging. That is no evidence from prod.
+    let stage = run.pipeline.stage_at(active.stage);
     MeasurementRequest {
+        stage: run.stage_at(active.stage).name.clone(),
+        step_number: if active.stage == run.stage_index { run.step_number() } else { stage.step_count() },
         analysis: run.analysis_id(),
         unresolved: queries.as_ref().err().cloned(),
         queries: queries.unwrap_or_default(),

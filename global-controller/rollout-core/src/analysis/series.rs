@@ -38,6 +38,8 @@ pub(crate) struct Series<'a> {
     /// The variant of the member. Empty without one.
     pub variant: &'a str,
     pub run: &'a Run,
+    /// The index of the stage whose members are measured.
+    pub stage: usize,
     pub metric: &'a Metric,
     pub key: SampleKey,
     pub workload: Option<MeasuredWorkload>,
@@ -281,6 +283,7 @@ impl<'a> AnalysisRun<'a> {
                     let latest = sample.or(Sample::if_in_analysis(stored, self.run.analysis_id(), &self.run.revision));
                     let mut series = Series {
                         run: self.run,
+                        stage: self.stage,
                         metric,
                         key,
                         workload,

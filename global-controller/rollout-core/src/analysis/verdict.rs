@@ -655,12 +655,26 @@ impl Series<'_> {
         self.is_final(active) && self.sample.is_some_and(is_late_enough)
     }
 
+    /// Returns whether the series should have data by now, but its query fails or finds none. A few requests are data.
+    pub(super) fn is_blind(&self) -> bool {
+        let Some(Sample { verdict, history, at, .. }) = self.latest else { return false };
+        if self.metric.rule.runs_once() || self.metric.rule.is_comparison() {
+            return false;
+        }
+        let has_requests = history.counted_at == Some(*at) && history.rate.has_traffic();
+        let is_overdue = history.passed_at >= Some(self.since) || *at >= self.since + FIRST_SCRAPES;
+        let is_empty = *verdict == Verdict::NoData && !has_requests && !self.is_quiet;
+        is_overdue && (is_empty || history.errored_at == *at)
+    }
+
     /// Returns whether the latest measurement is too old to reflect the current state.
     fn is_stale(&self, now: Timestamp) -> bool {
-        let max_age = self.metric.schedule.interval() * STALE_INTERVALS;
-        let received_at =
-            |sample: &Sample| sample.at + TimeDelta::from_secs(sample.delay_seconds.into()).min(MAX_DELAY);
-        !self.metric.rule.runs_once() && self.sample.is_none_or(|sample| received_at(sample) + max_age < now)
+        !self.metric.rule.runs_once() && self.sample.is_none_or(|sample| self.is_too_old(sample, now))
+    }
+
+    pub(super) fn is_too_old(&self, sample: &Sample, now: Timestamp) -> bool {
+        let received_at = sample.at + TimeDelta::from_secs(sample.delay_seconds.into()).min(MAX_DELAY);
+        !self.metric.rule.runs_once() && received_at + self.metric.schedule.interval() * STALE_INTERVALS < now
     }
 
     /// Returns the queries and evaluation time of the latest measurement.
@@ -668,9 +682,13 @@ impl Series<'_> {
         self.latest.map(Sample::query_evidence).unwrap_or_default()
     }
 
-    /// Formats where the series is measured, such as " on cluster staging". Empty for a fleet-wide series in a pause.
+    /// Formats where the series is measured, such as " on cluster staging". A fleet-wide series names its stage.
     fn format_location(&self) -> String {
-        let cluster = self.key.member.as_ref().map(|cluster| format!(" on cluster {cluster}")).unwrap_or_default();
+        let cluster = match (&self.key.member, &self.run.stage_at(self.stage).name) {
+            (Some(cluster), _) => format!(" on cluster {cluster}"),
+            (None, stage) if stage.is_empty() => String::new(),
+            (None, stage) => format!(" in stage {stage}"),
+        };
         let workload = self.workload.as_ref().filter(|_| self.has_siblings);
         let workload = workload.map(|workload| format!(" for {}", format_workload(workload))).unwrap_or_default();
         let period = if self.run.is_finished() { " during the rollback window" } else { "" };

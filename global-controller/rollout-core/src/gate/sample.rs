@@ -6,10 +6,10 @@ use crds::{Check, CopyOnWrite, QueryResult, Revision, Verdict};
 use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
-use super::baseline::{Discovery, Slowness, TrafficTest};
+use super::baseline::{Discovery, Slowness, TrafficFinding, TrafficTest};
 use super::success_rate::Bursts;
 use crate::common::{MemberName, RunNumber, Timestamp, format};
-use crate::gate::{Baseline, Comparison, Measurement, Query, RateTest};
+use crate::gate::{Baseline, Comparison, Measurement, Query, RateTest, Rule};
 
 /// The maximum number of queries stored for display: both queries of a success rate, or the first two of a comparison.
 const MAX_STORED_QUERIES: usize = 2;
@@ -331,6 +331,21 @@ impl Sample {
             self.undecided = self.undecided.saturating_add(1);
         }
         self
+    }
+
+    /// Returns whether the latest measurement has failed, or is beyond its limit without a verdict yet. `series` is the number
+    /// of series of the metric.
+    pub(crate) fn is_at_risk(&self, rule: &Rule, series: usize) -> bool {
+        let SeriesHistory { is_below_minimum, slowness, traffic, rate, .. } = *self.history;
+        let has_errors = matches!(rule, Rule::SuccessRate { minimum, .. } if rate.is_suspect(*minimum, series));
+        let has_lost_users = matches!(traffic.finding, TrafficFinding::Dropped | TrafficFinding::Refused);
+        match self.verdict {
+            Verdict::Pass => false,
+            Verdict::Fail => true,
+            Verdict::Inconclusive | Verdict::NoData => {
+                slowness.is_some() || has_lost_users || (is_below_minimum && has_errors)
+            }
+        }
     }
 
     pub(crate) fn check_phase(&self) -> Option<CheckPhase> {

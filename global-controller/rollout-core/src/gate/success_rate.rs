@@ -14,6 +14,8 @@ use crate::gate::Requests;
 
 /// The intended chance that any series fails although its true rate meets the minimum.
 const FALSE_FAILURE_RATE: f64 = 0.01;
+/// The most that chance may explain of errors that put a run at risk. Above [`FALSE_FAILURE_RATE`], so the warning comes first.
+const SUSPECT_CHANCE: f64 = 0.1;
 /// The number of windows that the measured rate covers: ten minutes by default. Their unspent error budget absorbs a
 /// short burst, but earlier hours excuse nothing.
 const MEMORY_WINDOWS: f64 = 5.0;
@@ -221,6 +223,12 @@ impl RateTest {
     /// Returns whether failures currently exceed the error budget, however few the requests are.
     pub(crate) fn is_over_budget(&self) -> bool {
         self.excursion.failed > 0.0
+    }
+
+    /// Returns whether chance is unlikely to cause these failures in any of `series` series. That is much less than a failure needs.
+    pub(crate) fn is_suspect(&self, minimum: Percentage, series: usize) -> bool {
+        let series = f64::from(u32::try_from(series).unwrap_or(u32::MAX));
+        series * (-self.excursion.evidence(1.0 - minimum.ratio())).exp() < SUSPECT_CHANCE
     }
 
     /// Returns the requests since the failures last were within the error budget, unless they are now.

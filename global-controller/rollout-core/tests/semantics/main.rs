@@ -55,6 +55,7 @@ mod no_pods;
 mod notifications;
 mod on_delete;
 mod outage;
+mod outlook;
 mod overrides;
 mod partial;
 mod pausing;

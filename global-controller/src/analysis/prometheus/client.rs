@@ -80,7 +80,7 @@ impl Source {
         }
         let result = match &response {
             QueryOutput::Failed(failure) => failure.label(),
-            QueryOutput::Vector(_) | QueryOutput::Scalar(_) => "ok",
+            QueryOutput::Vector(_) | QueryOutput::Scalar(_) | QueryOutput::Range(_) => "ok",
         };
         self.metrics.record_query(&self.config.name, result, started.elapsed());
         response

@@ -131,7 +131,9 @@ async fn run_request(sources: &Sources, request: PlannedRequest<'_>, limit: Time
             members.iter().map(|(index, entry)| (*index, QueryOutput::Vector(part_of(entry)))).collect()
         }
         failed @ QueryOutput::Failed(_) if !is_rejection(&failed) => repeat_for(&members, &failed),
-        QueryOutput::Failed(_) | QueryOutput::Scalar(_) => split_batch(sources, &members, limit).await,
+        QueryOutput::Failed(_) | QueryOutput::Scalar(_) | QueryOutput::Range(_) => {
+            split_batch(sources, &members, limit).await
+        }
     }
 }
 
@@ -176,7 +178,14 @@ fn repeat_for(members: &[IndexedQuery<'_>], output: &QueryOutput) -> Vec<(usize,
 
 /// Sends `query` with the source, the tenant and the time of `input`.
 async fn send(sources: &Sources, input: SourceQuery<'_>, query: &str, limit: TimeLimit) -> QueryOutput {
-    sources.query_within(input.source, input.tenant, QueryRequest { query, at_millis: input.at_millis }, limit).await
+    sources
+        .query_within(
+            input.source,
+            input.tenant,
+            QueryRequest { query, at_millis: input.at_millis, range: None },
+            limit,
+        )
+        .await
 }
 
 #[cfg(test)]

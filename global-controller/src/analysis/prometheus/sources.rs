@@ -99,7 +99,18 @@ impl Sources {
         at_millis: i64,
         deadline: Instant,
     ) -> QueryOutput {
-        self.query_within(source, tenant, QueryRequest { query, at_millis }, TimeLimit::Deadline(deadline)).await
+        self.query_within(source, tenant, QueryRequest { query, at_millis, range: None }, TimeLimit::Deadline(deadline))
+            .await
+    }
+
+    /// Runs a query for a chart. All charts share one tenant, so they take no gate's share.
+    pub(crate) async fn query_for_chart(
+        &self,
+        source: &str,
+        request: QueryRequest<'_>,
+        deadline: Instant,
+    ) -> QueryOutput {
+        self.query_within(source, "(charts)", request, TimeLimit::Deadline(deadline)).await
     }
 
     pub(super) async fn query_within(

@@ -144,7 +144,7 @@ impl Inspector {
                     let address = self.sources.address(source).unwrap_or_default();
                     return SourceData::Failed(format!("{failure} (address: {address})"));
                 }
-                QueryOutput::Scalar(_) => {
+                QueryOutput::Scalar(_) | QueryOutput::Range(_) => {
                     return SourceData::Failed(format!("{query} returned no vector"));
                 }
             }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
-use axum::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, VARY};
+use axum::http::StatusCode;
+use axum::http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, VARY};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use crate::common::fair_pool::NamedSemaphores;
 use crate::server::auth::login::{Session, Username};
 use crate::server::auth::visibility::Visibility;
+use crate::server::gzip::accepts_gzip;
 use crate::server::view::{DashboardView, GZIP_HEADER, PageKind, PageQuery, PageRequest};
 
 /// Maximum number of concurrent streams. Each costs a task and one copy of its page.
@@ -117,14 +118,6 @@ fn watch_page(streams: EventStreams, request: PageRequest, user: Option<&str>, p
         (response_headers, Body::from_stream(updates.map(|update| Ok::<_, Infallible>(update.uncompressed()))))
             .into_response()
     }
-}
-
-fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let values = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).any(|entry| {
-        let (coding, weight) = entry.split_once(';').unwrap_or((entry, ""));
-        coding.trim().eq_ignore_ascii_case("gzip") && !matches!(weight.trim(), "q=0" | "q=0.0" | "q=0.00" | "q=0.000")
-    })
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::io::Read as _;
 
+use axum::http::header::ACCEPT_ENCODING;
 use flate2::read::GzDecoder;
 use tokio::sync::watch;
 

@@ -1,10 +1,10 @@
 // The user's session, and the action buttons of a rollout.
 
-import { button, byId, element, findRevision, revisionName, setData, setText, versionOf, withLocalTimes } from "./common.js";
+import { byId, element, fetchJson, findRevision, revisionName, setData, setText, versionOf, withLocalTimes } from "./common.js";
 import { showReview } from "./review.js";
 
 const FINISHED = new Set(["Succeeded", "RolledBack", "Failed"]);
-const REVERT_REMINDER = "The spec is not changed, so also revert the change in your file or Git repository.";
+export const REVERT_REMINDER = "The spec is not changed, so also revert the change in your file or Git repository.";
 
 // The description of the Resume action in the dialog, by waiting reason.
 const RESUME_TEXTS = {
@@ -25,17 +25,15 @@ function resumeText(data) {
   return hold ? `${withLocalTimes(hold.message)}\n\n${RESUME_TEXTS[hold.reason]}` : "Releases the hold.";
 }
 
-function retryText({ strategy, analysisTemplates = [] }) {
+function retryText(data) {
+  const { strategy, analysisTemplates = [] } = data;
   const isOutdated = [strategy, ...analysisTemplates].some((pinned) => pinned?.outdated);
-  return isOutdated ? "Continues with the current strategy and analysis templates, and retries what has failed." : "Retries the failed update, even if the revision is quarantined.";
+  return isOutdated ? "Continues with the current strategy and analysis templates, and retries what has failed." : `Retries the failed update to revision ${nameOf(data)}, even if that is quarantined.`;
 }
 
 // Returns whether the controller lists an action for a rollout, a run or a revision.
-const offers = (subject, action) => subject?.availableActions?.includes(action) ?? false;
+export const offers = (subject, action) => subject?.availableActions?.includes(action) ?? false;
 
-// A pipeline shows each run in progress with its own buttons.
-export const hasPipeline = ({ stages, runs }) => stages.length > 0 || runs.length > 1;
-const isInPipeline = (data) => hasPipeline(data) && data.runs.some(({ run }) => run === data.run);
 const nameOf = (data, revision = data.revision) => revisionName(findRevision(data, revision));
 // Returns the revision that can be expedited before its run has started, if any.
 const expeditable = ({ revisions, runs }) => revisions.find((one) => offers(one, "Expedite") && !runs.some(({ revision }) => revision === one.revision));
@@ -53,7 +51,7 @@ const ACTIONS = [
     when: ({ paused, phase, runs }) => !paused && (runs.length > 0 || !FINISHED.has(phase)) },
   { button: "Continue", verb: "deploy", label: (data) => (offers(data, "Resume") ? "End pause" : "Resume"),
     text: "Ends the pause. Any hold stays in effect.", when: (data) => data.paused },
-  { button: "Abort", verb: "abort", label: "Abort", needsReason: true,
+  { button: "Abort", verb: "abort", label: "Abort and roll back", needsReason: true,
     text: (data) => `Aborts the run of revision ${nameOf(data)}. Every cluster that runs it is rolled back to its previous state. ${REVERT_REMINDER}`,
     whenInRun: (run) => offers(run, "Abort") },
   { button: "Rollback", verb: "abort", label: (data) => `Roll back from ${versionOf(findRevision(data, data.rollback.revision))}`, needsReason: true, text: rollbackText,
@@ -67,14 +65,12 @@ const ACTIONS = [
     when: (data) => Boolean(expeditable(data)) },
   { button: "Retry", verb: "retry", label: "Retry", needsReason: true, text: retryText,
     whenInRun: (run) => offers(run, "Retry"),
-    when: (data) => offers(data, "Retry") && !(isInPipeline(data) && offers(latestRun(data), "Retry")) },
+    when: (data, shownRun) => shownRun === data.run && offers(data, "Retry") },
   { button: "Resume", verb: "resume", label: "Resume", needsReason: true, text: resumeText,
     whenInRun: (run) => !run.rollout.paused && offers(run, "Resume") && !offers(run.rollout, "Resume"),
     when: (data) => !data.paused && offers(data, "Resume") },
 ];
-export const UNDO = { button: "Undo", verb: "deploy", label: "Restore revision", text: "Restores this revision in the spec and starts a new run that rolls it out step by step:" };
-
-const latestRun = (data) => data.runs.find(({ run }) => run === data.run);
+const UNDO = { button: "Undo", verb: "deploy", label: "Restore revision", text: "Restores this revision in the spec and starts a new run that rolls it out step by step:" };
 
 // Returns the rollout with the fields of one of its runs in progress.
 const inRun = (data, run) => ({ ...data, stage: "", availableActions: [], ...run, rollout: data });
@@ -103,14 +99,14 @@ function rollbackText(data) {
 const resolveText = (text, data) => (typeof text === "function" ? text(data) : text);
 
 let user = null;
-// The rollout on the page, and the user's verbs on it. `verbs` is null until they are requested.
+// The rollout on the page, the run that it shows, and the user's verbs. `verbs` is null until they are requested.
 let current = { data: null, verbs: null };
 
 export async function loadSession() {
   // The connection banner already reports a failure.
   const response = await fetch("api/v1/me").catch(() => null);
   user = response?.ok ? (await response.json()).user : null;
-  current = { data: current.data, verbs: null };
+  current = { ...current, verbs: null };
   byId("session").hidden = !user;
   setText(byId("user"), user ?? "");
   // There is no login cookie when the dashboard is opened through the kubectl plugin.
@@ -135,100 +131,85 @@ async function logOut() {
 
 export const can = (verb) => current.verbs?.includes(verb);
 
-// Shows the actions that apply to the current state and that the user may perform.
-export function fillButtons(line, data) {
+export const isLoggedIn = () => Boolean(user);
+
+const appliesToRun = (action, data, run) => Boolean(run) && action.whenInRun?.(inRun(data, run));
+
+// Returns the buttons that the user may press now: those of the rollout, and of the run on the page. They have no
+// listeners, because `patch` would drop them.
+export function actionButtons(data, { run: shownRun, active: run }) {
   if (current.data?.uid !== data.uid) current = { verbs: null };
-  current.data = data;
-  if (user && !current.verbs) loadPermissions(line, current);
-  const only = hasPipeline(data) ? undefined : data.runs[0];
-  const shown = ACTIONS.filter((action) => (action.when ? action.when(data) && can(action.verb) : only && appliesToRun(action, data, only)));
-  // Rejecting an earlier revision is rarely the remedy for the latest run.
-  const isLast = (action) => action.button === "Rollback" && data.rollback.revision !== data.revision;
-  shown.sort((left, right) => isLast(left) - isLast(right));
-  const key = shown.map((action) => `${action.button} ${resolveText(action.label, data)}`).join(",");
-  if (line.dataset.shown === key) return;
-  line.dataset.shown = key;
-  line.hidden = shown.length === 0;
-  line.replaceChildren(...shown.map(actionButton));
-}
-
-const appliesToRun = (action, data, run) => action.whenInRun?.(inRun(data, run)) && (!action.verb || can(action.verb));
-
-// Returns the buttons of a run in a pipeline. They have no listeners, because `patch` would drop them; see `onRunButton`.
-export function runButtons(data, run) {
-  return ACTIONS.filter((action) => appliesToRun(action, data, run)).map(({ button: name, label }) => {
-    const node = element("button", name === "Approve" ? "primary" : "", label);
-    node.ariaLabel = `${label} ${versionOf(run)}`;
-    setData(node, { action: name, run: run.run });
+  Object.assign(current, { data, run });
+  if (user && !current.verbs) loadPermissions(current);
+  const isOffered = (action) => (appliesToRun(action, data, run) || action.when?.(data, shownRun)) && (!action.verb || can(action.verb));
+  return ACTIONS.filter(isOffered).map((action) => {
+    const node = element("button", "", resolveText(action.label, data));
+    setData(node, { action: action.button, index: ACTIONS.indexOf(action) });
     return node;
   });
 }
 
-export function onRunButton({ target: { dataset } }) {
-  const action = ACTIONS.find(({ button: name }) => name === dataset.action);
-  const run = current.data.runs.find((one) => String(one.run) === dataset.run);
-  if (action && run) confirmAction(action, run);
-}
-
-async function loadPermissions(line, target) {
+async function loadPermissions(target) {
   target.verbs = [];
-  const response = await fetch(`api/v1/rollouts/${encodeURIComponent(target.data.name)}/permissions`).catch(() => null);
-  if (response?.ok) target.verbs = await response.json();
-  if (target === current) fillButtons(line, target.data);
+  target.verbs = await fetchJson(`rollouts/${encodeURIComponent(target.data.name)}/permissions`).catch(() => []);
 }
 
-export function actionButton(action) {
-  const node = button(resolveText(action.label, current.data), () => confirmAction(action, action.whenInRun && !action.when ? current.data.runs[0] : undefined), action.button === "Approve" ? "primary" : "");
-  node.dataset.action = action.button;
-  return node;
-}
+export const confirmUndo = (run) => confirmAction({ ...UNDO, revision: run.revision, text: `${UNDO.text} ${revisionName(run)}.` });
 
-// Opens the confirmation dialog. The action is bound to the run, stage, step and revision shown now, even if the rollout advances meanwhile.
-// `target` is the run in progress that the action is for, if it is not for the rollout as a whole.
-function confirmAction(action, target) {
+// The action is bound to the run, stage, step and revision shown now, even if the rollout advances meanwhile.
+function confirmAction(action) {
+  const target = appliesToRun(action, current.data, current.run) ? current.run : undefined;
   const data = target ? inRun(current.data, target) : current.data;
-  const applies = target ? action.whenInRun(data) : action.when?.(data) ?? !action.whenInRun;
-  if (!applies) return;
   const { name, run = 0, stage = "", step = 0 } = data;
-  const subject = action.subject?.(data) ?? { revision: target?.revision };
+  const request = { rollout: name, button: action.button, run, stage, step, ...(action.subject?.(data) ?? { revision: target?.revision }) };
   const label = resolveText(action.label, data);
-  const dialog = byId("action-dialog");
-  setText(byId("action-title"), `${label}: ${name}${target ? ` ${versionOf(target)}` : ""}`);
-  showReview(["Approve", "Review"].includes(action.button) ? data : null);
-  byId("action-confirm").hidden = !action.verb;
-  setText(byId("action-text"), resolveText(action.text, data));
-  setText(byId("action-confirm"), label);
+  openDialog({
+    title: `${label}: ${name}${target ? ` ${versionOf(target)}` : ""}`,
+    text: resolveText(action.text, data),
+    label,
+    review: ["Approve", "Review"].includes(action.button) && data,
+    reason: action.needsReason ? "required" : action.verb === "approve" && "optional",
+    submit: action.verb && ((reason) => postAction({ ...request, reason }, action.revision)),
+  });
+}
+
+// `reason` is "required", "optional" or false. `submit` returns an error message, or "" to close the dialog.
+export function openDialog({ title, text, label, review, reason, submit }) {
+  const [dialog, confirm, input] = ["dialog", "confirm", "reason"].map((part) => byId(`action-${part}`));
+  setText(byId("action-title"), title);
+  setText(byId("action-text"), text);
   setText(byId("action-note"), "");
-  byId("action-reason").value = "";
-  byId("action-reason").required = action.needsReason === true;
-  byId("action-reason-label").hidden = !action.verb || action.verb === "deploy";
-  byId("action-confirm").onclick = async (event) => {
+  setText(confirm, label);
+  showReview(review);
+  confirm.hidden = !submit;
+  input.value = "";
+  input.required = reason === "required";
+  byId("action-reason-label").hidden = !reason;
+  confirm.onclick = async (event) => {
     event.preventDefault();
-    if (!byId("action-reason").reportValidity()) return;
-    byId("action-confirm").disabled = true;
-    const result = await postAction({ rollout: name, button: action.button, run, stage, step, ...subject, reason: byId("action-reason").value }, action.revision);
-    byId("action-confirm").disabled = false;
-    if (result.ok) dialog.close();
-    else setText(byId("action-note"), result.message);
+    if (!input.reportValidity()) return;
+    confirm.disabled = true;
+    const error = await submit(input.value);
+    confirm.disabled = false;
+    setText(byId("action-note"), error);
+    if (!error) dialog.close();
   };
   dialog.showModal();
-  if (!byId("review").hidden) byId("action-cancel").focus({ preventScroll: true });
+  if (review) byId("action-cancel").focus({ preventScroll: true });
 }
 
-async function postAction(request, revision) {
+// Returns an error message, or "". An undo sends the payload of `revision`.
+export async function postAction(request, revision) {
   try {
-    if (revision) {
-      const payload = await fetch(`api/v1/rollouts/${encodeURIComponent(request.rollout)}/payloads/${revision}`);
-      if (!payload.ok) return { ok: false, message: await payload.text() };
-      request.payload = await payload.json();
-    }
+    if (revision) request.payload = await fetchJson(`rollouts/${encodeURIComponent(request.rollout)}/payloads/${revision}`);
     const headers = { "content-type": "application/json", "x-rollout-page": "1" };
     const response = await fetch("api/v1/actions", { method: "POST", headers, body: JSON.stringify(request) });
-    return response.ok ? { ok: true, ...(await response.json()) } : { ok: false, message: await response.text() };
+    return response.ok ? "" : (await response.text()) || `HTTP ${response.status}`;
   } catch (error) {
-    return { ok: false, message: `Request failed: ${error.message}` };
+    return `Request failed: ${error.message}`;
   }
 }
 
+byId("rollout").addEventListener("click", ({ target: { dataset } }) => dataset.index && confirmAction(ACTIONS[dataset.index]));
 byId("log-out").addEventListener("click", logOut);
 byId("action-cancel").addEventListener("click", () => byId("action-dialog").close());

@@ -19,7 +19,7 @@ let route = null;
 let searchTimer = null;
 
 function routeFromUrl() {
-  const { view, rollout, cluster, run, since, ...query } = currentView();
+  const { view, rollout, cluster, run, since, focus, ...query } = currentView();
   // The run page loads its own data, and needs a stream only for the header.
   if (run) return { page: "run", tab: "rollouts", title: "Run", path: "rollouts", query: { limit: 1 } };
   if (rollout) return { page: "rollout", tab: "rollouts", title: rollout, path: `rollouts/${encodeURIComponent(rollout)}`, query };
@@ -43,7 +43,7 @@ function navigate() {
   if (!stream.page) {
     scrollTo(0, 0);
     byId("overview").focus({ preventScroll: true });
-  } else if (previous.query.offset !== route.query.offset || (route.query.value && previous.query.value !== route.query.value)) {
+  } else if (previous.query.offset !== route.query.offset || (route.page === "rollout" && ["value", "state", "sort"].some((key) => route.query[key] && previous.query[key] !== route.query[key]))) {
     byId("table-section").scrollIntoView();
   }
 }
@@ -120,15 +120,18 @@ byId("search").addEventListener("input", () => {
   clearTimeout(searchTimer);
   searchTimer = setTimeout(search, SEARCH_DELAY_MILLIS);
 });
-for (const id of ["group-by", "columns"]) {
-  byId(id).addEventListener("change", ({ target }) => (location.hash = changedLink({ group: target.value, value: null })));
-}
+byId("columns").addEventListener("change", ({ target }) => (location.hash = changedLink({ group: target.value, value: null })));
+byId("namespace").addEventListener("change", ({ target }) => (location.hash = changedLink({ namespace: target.value || null })));
 byId("login").addEventListener("submit", async (event) => (await logIn(event)) && navigate());
 byId("changes-since").addEventListener("change", ({ target }) => (location.hash = changedLink({ since: target.value })));
 byId("history").addEventListener("toggle", drawHistory);
 addEventListener("hashchange", navigate);
 addEventListener("pointerdown", () => (pressedAt = performance.now()));
-addEventListener("click", () => (pressedAt = -Infinity));
+addEventListener("click", ({ target }) => {
+  pressedAt = -Infinity;
+  if (!target.closest(".menu, dialog")) document.querySelector(".menu [open]")?.removeAttribute("open");
+});
+addEventListener("chartdata", drawUnlessPressed);
 stream.onChange = drawUnlessPressed;
 setInterval(() => {
   if (document.hidden) return;

@@ -6,7 +6,7 @@ import { runLink } from "./run.js";
 // The list is read from the journal, which has no stream.
 const REFRESH_MILLIS = 10_000;
 const DEFAULT_SECONDS = "21600";
-const TONES = { Healthy: "good", Progressing: "busy", Failed: "bad", Interrupted: "neutral" };
+const TONES = { Healthy: "good", Progressing: "active", Failed: "person", Interrupted: "neutral" };
 
 let request = null;
 

@@ -1,26 +1,31 @@
-// Analysis charts: a metric's values on the updated members, its baseline, its thresholds and the control group. Each chart has a
-// caption and a table with the same data, for screen readers. A Job or web check has no values, so its results are listed instead.
+// Analysis charts: the new version against the old one and the limit, with the latest value in large type. Each chart has a table with
+// the same data, for screen readers. A Job or web check has no values, so its results are listed instead.
 
-import { absoluteTime, color, element, group, plural, sentenceCase, setText, theme, timeOfDay } from "./common.js";
+import { absoluteTime, color, element, group, metricTitle, patch, plural, relativeTime, sentenceCase, setData, theme, timeOfDay } from "./common.js";
 
-const HEIGHT = 180;
+// The least time that is shown before a run and after its rollback. A longer run gets a third of its own length.
+const MIN_MARGIN_SECONDS = 150;
+// A stage whose last measurement is this much older than that of another is no longer being measured.
+const CURRENT_MILLIS = 120_000;
+const MARKS = { RollbackStarted: "rollback", MemberRetryPlanned: "cluster failed" };
 // Maximum number of members listed per row of the table.
 const MAX_MEMBERS = 10;
 // Maximum number of check results listed above the table.
 const MAX_CHECKS = 5;
-const VERDICT_TONES = { Pass: "good", Fail: "bad" };
+const VERDICT_TONES = { Pass: "good", Fail: "risk" };
 
 // Runs longer than this get dates on the time axis, because a time of day could be ambiguous.
 const LONG_RUN_MILLIS = 20 * 60 * 60 * 1000;
 
 const panels = new Map(); // metric name -> its elements, chart and data
+let drawn = []; // the arguments of the last drawing
 
 export function formatValue(number, unit) {
   if (number === null || number === undefined) return "";
   // Truncate instead of rounding, so that a value just below a threshold is not shown as equal to it.
   if (unit === "Ratio") return `${Math.floor(number * 1e4 + 1e-6) / 100}%`;
   if (unit === "Seconds") return number < 1 ? `${formatValue(number * 1000)} ms` : `${formatValue(number)} s`;
-  return String(Number(number.toPrecision(4)));
+  return String(Number(number.toPrecision(number < 100 ? 3 : 4)));
 }
 
 export function thresholdText({ atLeast, atMost, baseline, unit }) {
@@ -31,23 +36,38 @@ export function thresholdText({ atLeast, atMost, baseline, unit }) {
   return parts.map((part) => `, ${part}`).join("");
 }
 
-// Draws one chart per metric and returns their number. `steps` holds the start time and label of each step, and `span` the
-// start and end of the run. Existing panels are updated in place, so that an expanded table stays expanded.
-export function drawCharts(parent, rounds, steps, span) {
-  const names = [...new Set(rounds.flatMap((round) => Object.keys(round.metrics)))];
+// Step 0 is the approval before a stage.
+export function stepLabel(stage, step) {
+  if (!stage) return `step ${step}`;
+  return step === 0 ? stage : `${stage}, step ${step}`;
+}
+
+// Draws one chart per metric and returns their number. `run` has the `rounds` and `decisions` of a run, its `version`, and may have
+// `ranges` of the old version. Existing panels are updated in place, so that an expanded table stays expanded.
+export function drawCharts(parent, run) {
+  const inputs = [parent, parent.clientWidth, ...Object.values(run)];
+  if (inputs.length === drawn.length && inputs.every((input, index) => input === drawn[index])) return panels.size;
+  drawn = inputs;
+  const { rounds = [], decisions = [], ranges = [] } = run;
+  const names = [...new Set([...rounds.flatMap((round) => Object.keys(round.metrics)), ...ranges.map(({ metric }) => metric)])];
+  const rank = (name) => ["mean-duration", "success-rate"].findIndex((builtIn) => name.endsWith(builtIn));
+  names.sort((left, right) => rank(right) - rank(left));
   for (const [name, panel] of panels) {
     if (names.includes(name)) continue;
     panel.chart?.destroy();
     panel.root.remove();
     panels.delete(name);
   }
-  for (const name of names) {
+  const marks = decisions.flatMap(({ at, stage, step, events }) => {
+    const event = events.findLast(({ reason }) => MARKS[reason] || (reason === "StepStarted" && step > 0));
+    return event ? [{ at, label: MARKS[event.reason] ?? stepLabel(stage, step) }] : [];
+  });
+  names.forEach((name, index) => {
     if (!panels.has(name)) panels.set(name, newPanel(name));
-    const panel = panels.get(name);
-    panel.points = rounds.filter((round) => round.metrics[name]).map((round) => ({ at: round.at, ...round.metrics[name] }));
-    Object.assign(panel, { steps, span });
-    if (!panel.root.isConnected) parent.append(panel.root);
-  }
+    const points = rounds.filter(({ metrics }) => metrics[name]).map(({ at, stage, metrics }) => ({ at, stage, ...metrics[name] }));
+    const { root } = Object.assign(panels.get(name), { run, points, marks, ranges: ranges.filter(({ metric }) => metric === name) });
+    if (parent.children[index] !== root) parent.insertBefore(root, parent.children[index] ?? null);
+  });
   // A chart's width depends on the number of panels, so draw only after all of them are attached.
   panels.forEach(fillPanel);
   return names.length;
@@ -58,7 +78,6 @@ function newPanel(name) {
   const plot = element("div", "plot");
   plot.setAttribute("role", "img");
   const details = element("details");
-  details.append(element("summary", "", "Show table"));
   const checks = element("ul", "checks");
   const panel = { name, caption, plot, checks, details, chart: null, root: group("figure", "chart", caption, plot, checks, details) };
   panel.root.dataset.metric = name;
@@ -69,9 +88,7 @@ function newPanel(name) {
 const describeCheck = ({ member, detail }) => (member ? `${member}: ${detail}` : detail);
 
 // Lists the failures, and then the latest other result of each member.
-function fillChecks({ name, points, caption, checks }) {
-  const total = (field) => points.reduce((sum, point) => sum + point[field], 0);
-  setText(caption, `${name}: ${total("passed")} passed, ${total("failed")} failed, ${total("unknown")} inconclusive.`);
+function fillChecks({ points, checks }) {
   const rank = ({ verdict }) => ({ Fail: 0, Pass: 2 })[verdict] ?? 1;
   const latest = new Map(points.flatMap((point) => point.checks ?? []).map((check) => [`${check.member} ${check.verdict === "Fail"}`, check]));
   const results = [...latest.values()].sort((left, right) => rank(left) - rank(right)).slice(0, MAX_CHECKS);
@@ -81,103 +98,173 @@ function fillChecks({ name, points, caption, checks }) {
   }));
 }
 
+const worstValue = ({ members, worst, spread }) => members?.[worst?.[0]] ?? spread?.[0];
+const byStage = (points) => [...new Set(points.map(({ stage }) => stage))].map((name) => points.filter(({ stage }) => stage === name));
+
+// Returns the latest measurement of a stage that is at risk, or else of the furthest stage.
+function currentPoint(points) {
+  const latest = byStage(points).map((own) => own.at(-1)).filter(({ at }) => points.at(-1).at - at < CURRENT_MILLIS);
+  return latest.findLast(({ atRisk }) => atRisk > 0) ?? latest.at(-1) ?? {};
+}
+
+function describeSlowdown(point) {
+  const { unit, spread, baseline } = point;
+  return unit === "Seconds" && spread && baseline ? `${Number((worstValue(point) / baseline).toPrecision(2))}× slower` : "";
+}
+
+// Returns the tone and the text for one round of a metric.
+export function judge(point, { isRolledBack, retried, blindMetric }, name) {
+  const { at, atRisk, failed, passed, unknown, spread, checks } = point;
+  const slowdown = describeSlowdown(point);
+  if (failed > 0 && isRolledBack) return { tone: "bad", text: `✕ ${slowdown || "Failed"}` };
+  if (atRisk > 0) return { tone: "risk", text: `▲ ${slowdown || (worstValue(point) < point.atLeast ? "Below the limit" : "At risk")}` };
+  if (name && name === blindMetric) return { tone: "risk", text: "▲ Data is missing" };
+  if (!spread && !checks) return { tone: "neutral", text: at ? "○ No data" : "○ Not measured yet" };
+  if (passed <= unknown || (unknown > 0 && worstValue(point) < point.atLeast)) return { tone: "active", text: "◔ Undecided" };
+  return { tone: isRolledBack || retried ? "active" : "good", text: retried ? "✓ Other clusters pass" : "✓ Passing" };
+}
+
+// Returns the value of the metric that puts a run at risk, such as "200 ms, 10× slower". Empty until its chart has that value.
+export function describeFinding({ kind, metric } = {}) {
+  const { point, tone, unit } = (kind === "metric" && panels.get(metric)) || {};
+  return tone === "risk" ? [formatValue(worstValue(point), unit), describeSlowdown(point)].filter(Boolean).join(", ") : "";
+}
+
 function fillPanel(panel) {
-  const { name, points } = panel;
-  const last = points.at(-1);
-  const failed = points.filter((point) => point.failed > 0).length;
-  const control = last.control === undefined ? "" : `, control group ${formatValue(last.control, last.unit)}`;
-  const latest = `${last.spread ? `latest ${formatValue(last.spread[1], last.unit)}` : "no data in the latest measurement"}${thresholdText(last)}${control}`;
-  setText(panel.caption, `${name}: ${latest}. ${plural(points.length, "measurement")}${failed ? `, ${failed} failed` : ""}.`);
-  panel.plot.setAttribute("aria-label", panel.caption.textContent);
-  panel.plot.hidden = points.every((point) => point.checks);
-  panel.checks.hidden = !panel.plot.hidden;
-  if (panel.plot.hidden) fillChecks(panel);
+  const { name, points, ranges, run, root } = panel;
+  const point = currentPoint(points);
+  const { tone, text } = judge(point, run, name);
+  const unit = point.unit ?? ranges[0]?.unit;
+  Object.assign(panel, { point, tone, unit });
+  const figure = (className, value, label) => group("p", className, element("b", "", formatValue(value, unit) || "–"), " ", element("span", "message", label));
+  const afterward = splitRanges(ranges).findLast(({ period, isMixed }) => period === "after" && !isMixed)?.pairs.at(-1)?.[1];
+  const old = afterward ?? point.baseline;
+  const figures = [figure(`value tone-${tone}`, worstValue(point), run.version), old === undefined ? "" : figure("value old", old, old === afterward ? "after the rollback" : "before")];
+  const isStale = run.isLive && Date.now() - point.at > CURRENT_MILLIS;
+  patch(panel.caption,
+    group("div", "card-head", element("h3", "", metricTitle(name)), " ", element("span", `state tone-${tone}`, text)),
+    group("div", "values", " ", ...(point.checks ? [] : figures)),
+    group("p", "message", " ", describeClusters(point), ...(isStale ? [" · last measured ", relativeTime(point.at)] : [])),
+  );
+  setData(root, { tone, ranges: ranges.filter((range) => range.points?.length).map(({ period }) => period) });
+  panel.plot.setAttribute("aria-label", panel.caption.textContent + thresholdText(point));
+  panel.plot.hidden = Boolean(point.checks);
+  panel.checks.hidden = !point.checks;
+  fillChecks(panel);
   fillTable(panel);
   draw(panel);
 }
 
+// For one window after a rollback, the average still includes the requests to the new version.
+function splitRanges(ranges) {
+  return ranges.flatMap(({ period, points: pairs = [], windowSeconds }) => {
+    if (period !== "after") return [{ period, pairs }];
+    const mixedUntil = pairs[0]?.[0] + windowSeconds;
+    return [{ period, isMixed: true, pairs: pairs.filter(([at]) => at <= mixedUntil) }, { period, pairs: pairs.filter(([at]) => at >= mixedUntil) }];
+  });
+}
+
+function describeClusters({ stage, clusters, worst = [], members, unit, checks, passed, failed }) {
+  const values = worst.map((member) => `${member} ${formatValue(members[member], unit)}`).join(", ");
+  const named = clusters > 1 && values ? `Worst of ${plural(clusters, "cluster")}: ${values}` : worst[0] && `Cluster ${worst[0]}`;
+  return [stage && `Stage ${stage}`, checks ? `${passed} passed, ${failed} failed` : named].filter(Boolean).join(" · ");
+}
+
 function fillTable({ name, details, points }) {
-  details.querySelector(".scroll")?.remove();
-  if (details.open) details.append(table(name, points));
+  patch(details, element("summary", "", "Table"), ...(details.open ? [table(name, points)] : []));
+}
+
+// Returns the lines of a chart, each with its [seconds, value] pairs and its options for uPlot. Only one with a label is in the legend.
+function listLines({ points, point, ranges, marks, tone, unit }) {
+  const times = [...marks, ...points].map(({ at }) => at / 1000);
+  if (times.length === 0) return [];
+  const [start, end] = [Math.min(...times), Math.max(...times)];
+  const margin = Math.max(MIN_MARGIN_SECONDS, (end - start) / 3);
+  const [stroke, muted] = [color(tone), color("muted")];
+  const lines = splitRanges(ranges).map(({ pairs, isMixed }) => ({
+    pairs: pairs.filter(([at]) => at > start - margin && at < end + margin), stroke: color("old"), width: 2,
+    ...(isMixed && { dash: [2, 2], label: "average of old and new", class: "series-mixed" }),
+  }));
+  const sources = [...new Set(ranges.filter((range) => range.points?.length).map(({ cluster }) => cluster))];
+  Object.assign(lines.find(({ pairs, label }) => pairs.length > 0 && !label) ?? {}, { label: `old (${sources.join(", ")})`, class: "series-old" });
+  for (const own of byStage(points)) {
+    const pairsOf = (read) => own.map((one) => [one.at / 1000, read(one) ?? null]);
+    const isMain = own[0].stage === point.stage;
+    // `spread` is [lowest, median, highest].
+    if (isMain && own.some(({ spread }) => spread?.[0] !== spread?.[2])) {
+      lines.push({ pairs: pairsOf(({ spread }) => spread?.[2]), stroke, width: 0.01, isBandTop: true, label: "range of clusters", class: "series-band" });
+      lines.push({ pairs: pairsOf(({ spread }) => spread?.[0]), stroke, width: 0.01 });
+    }
+    const style = isMain ? { stroke, width: 3, class: "series-new", points: { show: own.length < 15, size: 8, fill: stroke } } : { stroke: color("text"), width: 1, class: "series-earlier" };
+    lines.push({ pairs: pairsOf(worstValue), label: `${own[0].stage ? `new in ${own[0].stage}` : "new"}${own.at(-1).clusters > 1 ? ", worst cluster" : ""}`, ...style });
+    // A failure stays visible after the line has turned green again.
+    const fill = color("risk");
+    if (tone !== "bad") lines.push({ pairs: pairsOf((one) => (one.atRisk > 0 ? worstValue(one) : null)), stroke: fill, paths: () => null, points: { show: true, size: 10, fill } });
+    lines.push({ pairs: pairsOf(({ control }) => control), stroke: color("old"), width: 2, label: "control group", class: "series-old" });
+  }
+  const all = [...times, ...lines.flatMap(({ pairs }) => pairs.map(([at]) => at))];
+  const span = [Math.min(...all), Math.max(...all) + (Math.max(...all) - Math.min(...all)) / 30 + 1];
+  const level = (value, label, options) => ({ pairs: span.map((at) => [at, value ?? null]), label, stroke: muted, ...options });
+  // The area beyond a limit is shaded.
+  const limit = (value, edge) => level(value, `limit ${formatValue(value, unit)}`, { class: "series-limit", width: 1.5, dash: [6, 4], fill: `${muted}14`, fillTo: (chart) => chart.scales.y[edge] });
+  const levels = [limit(point.atLeast, "min"), limit(point.atMost, "max"), level(point.baseline, "baseline", { class: "series-baseline", dash: [1, 3] })];
+  return [...levels, ...lines].filter(({ pairs }) => pairs.some(([, value]) => value !== null));
 }
 
 function draw(panel) {
-  const { plot, points, steps, span } = panel;
+  const { plot, marks, unit, tone } = panel;
   panel.chart?.destroy();
   panel.chart = null;
-  // The run page is hidden, or the metric has no values.
-  if (plot.clientWidth === 0) return;
-  const { unit } = points[0];
-  const column = (read, [first, last] = [null, null]) => [first, ...points.map((point) => read(point) ?? null), last];
-  // Threshold lines span the whole run, however few measurements there are.
-  const threshold = (read) => column(read, [read(points[0]) ?? null, read(points.at(-1)) ?? null]);
-  const measured = (index) => column((point) => point.spread?.[index]);
-  const series = [{ value: (_, at) => (at ? timeOfDay(at * 1000) : "") }];
-  const data = [[span[0], ...points.map((point) => point.at), span[1]].map((at) => at / 1000)];
-  const add = (label, values, options) => {
-    if (values.every((entry) => entry === null)) return;
-    series.push({ label, class: `series-${label.replace(" ", "-")}`, value: (_, number) => formatValue(number, unit), points: { show: points.length < 40 }, ...options });
-    data.push(values);
-  };
-  const [accent, muted, bad] = [color("accent"), color("muted"), color("bad")];
-  // `spread` is [lowest, median, highest]. The band is omitted if all members have the same value.
-  if (points.some((point) => point.spread && point.spread[0] !== point.spread[2])) {
-    add("highest", measured(2), { stroke: accent, width: 0.5, points: { show: false } });
-    add("lowest", measured(0), { stroke: accent, width: 0.5, points: { show: false } });
-  }
-  const bands = series.length === 3 ? [{ series: [1, 2], fill: `${accent}33` }] : [];
-  add(series.length === 3 ? "median" : "measured", measured(1), { stroke: accent, width: 2 });
-  add("baseline", threshold(({ baseline }) => baseline), { stroke: muted, width: 1.5, points: { show: false } });
-  const worst = ({ failed, spread, atLeast }) => (failed > 0 ? spread?.[spread[0] < atLeast ? 0 : 2] : null);
-  add("failed", column(worst), { stroke: bad, paths: () => null, points: { show: true, size: 10, fill: bad } });
-  add("control group", column(({ control }) => control), { stroke: muted, width: 2, dash: [8, 4] });
-  add("minimum", threshold(({ atLeast }) => atLeast), { stroke: bad, width: 1.5, dash: [3, 3], points: { show: false } });
-  add("maximum", threshold(({ atMost }) => atMost), { stroke: bad, width: 1.5, dash: [8, 4], points: { show: false } });
-  const isLongRun = span[1] - span[0] > LONG_RUN_MILLIS;
-  const formatTick = (seconds) => (isLongRun ? absoluteTime(seconds * 1000).slice(0, -3) : timeOfDay(seconds * 1000));
-  const axis = { stroke: muted, grid: { stroke: color("line"), width: 1 }, ticks: { stroke: color("line") } };
+  const lines = listLines(panel);
+  if (plot.clientWidth === 0 || lines.length === 0) return;
+  const data = uPlot.join(lines.map(({ pairs }) => [pairs.map(([at]) => at), pairs.map(([, value]) => value)]));
+  const isLongRun = (data[0].at(-1) - data[0][0]) * 1000 > LONG_RUN_MILLIS;
+  const formatTick = (seconds) => (isLongRun ? absoluteTime(seconds * 1000) : timeOfDay(seconds * 1000)).replace(/:00$/, "");
+  const axis = { stroke: color("muted"), ticks: { show: false }, grid: { show: false } };
   panel.chart = new uPlot({
     width: plot.clientWidth,
-    height: HEIGHT,
-    series,
-    bands,
+    height: plot.clientWidth < 400 ? 120 : 180,
+    series: [{}, ...lines.map((line) => ({ class: "unlisted", points: { show: false }, ...line }))],
+    bands: lines.flatMap(({ isBandTop }, index) => (isBandTop ? [{ series: [index + 1, index + 2], fill: `${color(tone)}33` }] : [])),
     // style.css draws a different marker for each series.
-    legend: { markers: { width: 0 } },
-    scales: { y: { range: paddedRange } },
+    legend: { live: false, markers: { width: 0 } },
+    cursor: { show: false },
+    padding: [18, 18, 0, 0],
+    scales: { y: { range: (_, low, high) => paddedRange(unit === "Seconds" ? 0 : low, unit === "Ratio" ? 1 : high) } },
     axes: [
-      { ...axis, values: (_, ticks) => ticks.map(formatTick), space: isLongRun ? 130 : 70 },
-      { ...axis, size: 70, values: (_, ticks) => ticks.map((tick) => formatValue(tick, unit)) },
+      { ...axis, size: 24, values: (_, ticks) => ticks.map(formatTick), space: isLongRun ? 130 : 80 },
+      { ...axis, size: 58, space: 26, values: (_, ticks) => ticks.map((tick) => (unit === "Ratio" && tick > 1 ? "" : formatValue(tick, unit))) },
     ],
-    hooks: { draw: [(chart) => markSteps(chart, steps, muted)] },
+    hooks: { draw: [(chart) => markSteps(chart, marks, color("muted"))] },
   }, data, plot);
 }
 
-// Pads the value range by 10%, even if all values are equal.
-function paddedRange(_, low, high) {
-  if (low === null || high === null) return [0, 1];
-  const padding = (high - low || Math.abs(high) || 1) * 0.1;
-  return [low - padding, high + padding];
+// Pads the value range, even if all values are equal.
+function paddedRange(low, high) {
+  const padding = (high - low || Math.abs(high) || 1) * 0.15;
+  return [low < 0 ? low - padding : Math.max(0, low - padding), high + padding];
 }
 
-function markSteps(chart, steps, stroke) {
+// Where labels would overlap, the later one is kept.
+function markSteps(chart, marks, stroke) {
   const { ctx: context, bbox: box } = chart;
   context.save();
   context.strokeStyle = stroke;
   context.fillStyle = stroke;
-  context.textAlign = "left";
-  let [line, freeFrom] = [0, -Infinity];
-  for (const { at, label } of steps) {
+  context.textAlign = "right";
+  context.lineWidth = devicePixelRatio / 2;
+  context.setLineDash([]);
+  let freeUntil = box.left + box.width;
+  for (const { at, label } of marks.toReversed()) {
     const x = Math.round(chart.valToPos(at / 1000, "x", true));
     if (x < box.left || x > box.left + box.width) continue;
-    context.setLineDash([2, 3]);
-    context.beginPath();
-    context.moveTo(x, box.top);
-    context.lineTo(x, box.top + box.height);
-    context.stroke();
-    // Stack overlapping labels from the bottom up, because healthy values are usually near the top.
-    line = x < freeFrom ? (line + 1) % 4 : 0;
-    freeFrom = x + context.measureText(label).width + 8;
-    context.fillText(label, Math.min(x + 4, box.left + box.width - context.measureText(label).width), box.top + box.height - (20 + 14 * line) * devicePixelRatio);
+    context.strokeRect(x, box.top, 0, box.height);
+    if (x > freeUntil + 8) continue;
+    const { width } = context.measureText(label);
+    const right = Math.min(x + width / 2, freeUntil);
+    if (right < width) continue;
+    context.fillText(label, right, box.top - 9 * devicePixelRatio);
+    freeUntil = right - width - 8;
   }
   context.restore();
 }
@@ -196,7 +283,7 @@ function table(name, points) {
   const rows = points.map((point) => cells("td", [
     absoluteTime(point.at), point.passed, point.failed, point.unknown,
     ...values.map((_, index) => formatValue(point.spread?.[index], point.unit)),
-    point.checks?.map(describeCheck).join("; ") ?? listMembers(point),
+    (point.stage ? `Stage ${point.stage}: ` : "") + (point.checks?.map(describeCheck).join("; ") ?? listMembers(point)),
   ]));
   const node = group("table", "", element("caption", "visually-hidden", `Measurements of ${name}`), group("thead", "", cells("th", head)), group("tbody", "", ...rows));
   const scroll = group("div", "scroll", node);
@@ -207,7 +294,7 @@ function table(name, points) {
   return scroll;
 }
 
-export const redraw = () => [...panels.values()].forEach(draw);
+const redraw = () => [...panels.values()].forEach(draw);
 theme.addEventListener("change", redraw);
 let resizeTimer = null;
 addEventListener("resize", () => {

@@ -3,6 +3,12 @@
 
 export const byId = (id) => document.getElementById(id);
 
+export async function fetchJson(path) {
+  const response = await fetch(`api/v1/${path}`, { signal: AbortSignal.timeout(60_000) });
+  if (!response.ok) throw new Error(await response.text());
+  return response.json();
+}
+
 // ---- Formatting
 
 // Formats a duration as kubectl does: 90s, 9m58s, 45m, 3h5m, 20h, 3d.
@@ -14,15 +20,6 @@ export function duration(millis) {
   const hours = Math.floor(minutes / 60);
   if (hours < 48) return minutes % 60 && hours < 8 ? `${hours}h${minutes % 60}m` : `${hours}h`;
   return `${Math.floor(hours / 24)}d`;
-}
-
-// Formats a countdown: 04:05 or 1:04:05.
-export function clock(millis) {
-  const seconds = Math.max(0, Math.ceil(millis / 1000));
-  const pad = (number) => String(number).padStart(2, "0");
-  const hours = Math.floor(seconds / 3600);
-  const rest = `${pad(Math.floor(seconds / 60) % 60)}:${pad(seconds % 60)}`;
-  return hours > 0 ? `${hours}:${rest}` : rest;
 }
 
 export function timeOfDay(millis) {
@@ -65,6 +62,9 @@ export function sentenceCase(word) {
   const text = word.replace(/([a-z0-9])([A-Z])/g, (_, left, right) => `${left} ${right.toLowerCase()}`);
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
+
+// Turns the name of a metric into a title: "mean-duration" -> "Mean duration".
+export const metricTitle = (name) => sentenceCase(name.replaceAll("-", " "));
 
 // ---- Elements
 
@@ -183,7 +183,7 @@ export function revisionDetails({ revision, commit, source = "" }) {
 
 // Draws the states of a group of clusters. The bar repeats counts that are also given as text.
 export function thinBar(states, total) {
-  return group("div", "bar thin", ...["updated", "updating", "rolledBack", "attention"].map((state) => {
+  return group("div", "bar", ...["updated", "updating", "retrying", "awaitingRetry", "rolledBack", "attention"].map((state) => {
     const segment = element("span", state);
     segment.style.flexGrow = String((states[state] ?? 0) / Math.max(total, 1));
     return segment;

@@ -1,19 +1,17 @@
 // The paginated run history, of one rollout or of all rollouts including deleted ones.
 
-import { byId, button, element, group, link, relativeTime, sentenceCase, setNote, versionOf, withAttributes } from "./common.js";
+import { byId, button, element, fetchJson, group, link, relativeTime, sentenceCase, setNote, versionOf, withAttributes } from "./common.js";
 import { OUTCOME_TONES, describeGaps, runLink } from "./run.js";
 
-async function fetchPage(rollout, before) {
+function fetchPage(rollout, before) {
   const query = new URLSearchParams({ limit: "50", ...(rollout && { rollout }), ...(before && { before }) });
-  const response = await fetch(`api/v1/runs?${query}`);
-  if (!response.ok) throw new Error(await response.text());
-  return response.json();
+  return fetchJson(`runs?${query}`);
 }
 
 // Creates an entry of the release timeline. `run.mark` is the state of the run's revision, such as "quarantined".
 export function runListItem(run, summary, rollout = "") {
   const notes = [summary, run.reason, run.strategy && `Strategy ${run.strategy}`, run.expeditedBy && `Expedited by ${run.expeditedBy}`];
-  return group("li", `release tone-${OUTCOME_TONES[run.outcome] ?? "busy"}`,
+  return group("li", `release tone-${OUTCOME_TONES[run.outcome] ?? "active"}`,
     link(runLink(run.uid, run.run), "name", `${rollout} ${versionOf(run)}`.trim()),
     element("p", "", [sentenceCase(run.outcome ?? "InProgress"), run.mark].filter(Boolean).join(", ")),
     group("p", "message", `Run ${run.run} · `, relativeTime(Date.parse(run.finishedAt ?? run.startedAt))),

@@ -1,15 +1,17 @@
 // The tables of all pages. The controller searches, sorts and pages them, so every control is a link.
 
+import { checkbox, drawSelection } from "./bulk.js";
 import {
   byId, changedLink, clusterNames, currentView, duration, element, group, link, patch, plural, relativeTime, sentenceCase, setData, setText, thinBar,
   versionOf, viewLink, withAttributes, withLocalTimes,
 } from "./common.js";
 import { fold } from "./details.js";
-import { drawFleet } from "./fleet.js";
-import { drawCard } from "./rollout.js";
-import { OUTCOMES, STATES, describeStates, groupName, phaseBadge, stateLabel, statesIn, versionsIn, waitingTitle } from "./states.js";
+import { drawRollout } from "./rollout.js";
+import { OUTCOMES, STATES, describeRisk, describeStates, groupName, stateLabel, statesIn, verdictBadge, versionsIn, waitingTitle } from "./states.js";
 import { stream } from "./stream.js";
 
+// The controller groups by cluster up to this size of the fleet.
+const MAX_COLUMNS = 60;
 const NO_ROLLOUTS = "No rollouts. Apply a ClusterScopeRollout to start one.";
 const ROLLOUT_SEARCH = "name, image or label=value";
 const PAGES = {
@@ -22,31 +24,37 @@ const PAGES = {
 
 // `data` is null while the page is loading.
 export function drawPage(name, data) {
-  byId("table-section").hidden = !data;
-  byId("fleet-section").hidden = !data?.groups?.length;
+  // On a rollout's page, the ladder shows the clusters, and its links open the table.
+  const isRequested = ["sort", "search", "state", "value"].some((key) => key in currentView());
+  if (!data || !data.rollout || isRequested || data.rollout.run === 0) byId("table-section").hidden = !data;
+  byId("rollout").hidden = !data?.rollout;
+  byId("namespace-label").hidden = !data?.namespaces;
   byId("history").hidden = !data || name !== "rollouts";
   byId("columns-label").hidden = name !== "matrix";
-  if (data?.rollout) drawCard(data, stream.serverOffset);
-  else patch(byId("rollout-card"));
+  if (data?.rollout) drawRollout(data, Date.now() + stream.serverOffset);
   patch(byId("cluster-card"), ...(data?.cluster ? [clusterCard(data.cluster)] : []));
   if (!data) return patch(byId("table"));
   const page = PAGES[name];
   setText(byId("table-heading"), page.heading);
   byId("search").placeholder = `Search ${page.search}`;
   byId("table").className = name === "matrix" ? "matrix" : "list";
-  if (data.group) fillGroupings(byId(name === "matrix" ? "columns" : "group-by"), data);
+  const groupings = [...(data.fleet.total <= MAX_COLUMNS ? [["Cluster", "cluster"]] : []), ["Stage", "stage"], ...data.fleet.labels.map((label) => [`Label ${label}`, `label:${label}`])];
+  fillSelect(byId("columns"), groupings, data.group);
+  const { namespace = "" } = currentView();
+  fillSelect(byId("namespace"), [...new Set(["", ...(data.namespaces ?? []), namespace])].map((one) => [one || "All", one]), namespace);
   drawFilters(data);
   patch(byId("unknown-images"), ...(data.unknownImages?.total ? [unknownImages(data.unknownImages)] : []));
   drawTable(page, data);
   drawPager(page, data);
-  if (data.groups?.length) drawFleet(data);
+  drawSelection(name === "rollouts" ? data.items.map((item) => item.name) : []);
 }
 
-function fillGroupings(select, { fleet, group: selected }) {
-  const key = [selected, ...fleet.labels].join();
+// `options` holds pairs of a label and a value.
+function fillSelect(select, options, selected) {
+  const key = [selected, ...options].join();
   if (select.dataset.shown === key) return;
   select.dataset.shown = key;
-  select.replaceChildren(new Option("Stage", "stage"), ...fleet.labels.map((label) => new Option(`Label ${label}`, `label:${label}`)));
+  select.replaceChildren(...options.map(([label, value]) => new Option(label, value)));
   select.value = selected;
 }
 
@@ -62,7 +70,7 @@ function drawFilters({ states, group: grouping }) {
   patch(byId("filters"), ...chips);
 }
 
-// A column is { title, sort, className, cell }. `cell` returns one or more nodes or strings; empty ones are dropped.
+// A column is { title, sort, prefix, className, cell }. `cell` returns one or more nodes or strings; empty ones are dropped.
 function drawTable({ columns: columnsOf, noun }, data) {
   const columns = columnsOf(data).filter(Boolean);
   const rows = data.items.map((item) => {
@@ -74,18 +82,23 @@ function drawTable({ columns: columnsOf, noun }, data) {
     return row;
   });
   byId("table-region").hidden = rows.length === 0;
+  // Rows move when their state changes, and the focus must not stay behind on another rollout.
+  const identify = (node) => node.getAttribute("aria-label") ?? node.getAttribute("href");
+  const focused = document.activeElement.matches("#table tbody *") && identify(document.activeElement);
   patch(byId("table"), group("thead", "", group("tr", "", ...columns.map(columnHeader))), group("tbody", "", ...rows));
+  if (!focused || focused === identify(document.activeElement)) return;
+  ([...byId("table").querySelectorAll("a, input")].find((node) => identify(node) === focused) ?? byId("table-region")).focus({ preventScroll: true });
 }
 
-function columnHeader({ title, sort }) {
+function columnHeader({ title, sort, prefix = "" }) {
   const view = currentView();
   const [isSorted, isReversed] = [sort === (view.sort ?? "state"), view.reverse === "true"];
   const content = sort ? link(changedLink({ sort, reverse: isSorted && !isReversed ? true : null }), "", title) : title;
-  return withAttributes(group("th", "", content), { scope: "col", "aria-sort": isSorted && (isReversed ? "descending" : "ascending") });
+  return withAttributes(group("th", "", prefix, content), { scope: "col", "aria-sort": isSorted && (isReversed ? "descending" : "ascending") });
 }
 
 function drawPager({ noun, empty }, { items, total, offset, limit }) {
-  const isFiltered = ["search", "state", "value"].some((key) => key in currentView());
+  const isFiltered = ["search", "state", "value", "namespace"].some((key) => key in currentView());
   const none = total > 0 ? `No more ${noun}s.` : isFiltered ? `No ${noun}s match.` : empty;
   const range = items.length < total ? `${offset + 1}–${offset + items.length} of ` : "";
   setText(byId("table-note"), items.length === 0 ? none : range + plural(total, noun));
@@ -127,8 +140,8 @@ function imagesCell({ images = [] }) {
 
 function rolloutColumns({ items }) {
   return [
-    { title: "Rollout", sort: "name", cell: ({ name, subject }) => [nameLink("rollout", name), shortLine(subject)] },
-    { title: "Phase", sort: "state", cell: phaseBadge },
+    { title: "Rollout", sort: "name", prefix: checkbox(), cell: ({ name, subject }) => [checkbox(name), nameLink("rollout", name), shortLine(subject)] },
+    { title: "State", sort: "state", cell: verdictBadge },
     { title: "Version", sort: "version", cell: ({ version }) => line(version, "image") },
     items.some(({ images }) => images?.length) && { title: "Matching images", className: "matches", cell: imagesCell },
     { title: "Progress", sort: "progress", cell: progressCell },
@@ -137,19 +150,26 @@ function rolloutColumns({ items }) {
   ];
 }
 
-function progressCell({ phase, healthySummary, counts: { total = 0, healthy = 0, updating = 0, rollingBack = 0, rolledBack = 0 } }) {
-  const text = phase === "RolledBack" ? `Updated: ${healthySummary}` : `${healthy} of ${total} updated`;
-  return [thinBar({ updated: healthy, updating: updating + rollingBack, rolledBack }, total), line(text, "message nowrap")];
+function progressCell({ phase, counts: { total = 0, healthy = 0, partial = 0, updating = 0, rollingBack = 0, rolledBack = 0 } }) {
+  if (phase === "RolledBack" && rolledBack === 0) return "";
+  const text = phase === "RolledBack" ? `${rolledBack} rolled back` : partial && partial === healthy ? `canary in ${partial} of ${total}` : `${healthy - partial} of ${total} updated`;
+  return [thinBar({ updated: healthy - partial, updating: updating + partial + rollingBack, rolledBack }, total), line(text, "message nowrap")];
 }
 
-function statusCell({ waitingOn, degraded, phase, stage, step, steps, runs }) {
+function statusCell(item) {
+  const { state, waitingOn, degraded, phase, stage, step, stepSummary, runs, outlooks, cause } = item;
+  if (state === "atRisk") return [element("b", "tone-risk", describeRisk(item)), shortLine(Object.values(outlooks).find(({ message }) => message)?.message)];
+  if (state === "rolledBack" && runs.length === 0 && cause) return shortLine(cause);
   if (runs.length > 1 || (runs.length === 1 && phase === "RolledBack")) {
     const describe = (run) => line([versionOf(run), run.stage, waitingTitle(run)].filter(Boolean).join(" · "), "");
     return [...runs.toReversed().map(describe), shortLine(withLocalTimes(degraded ?? ""))];
   }
-  const position = ["Succeeded", "Pending"].includes(phase) ? [] : [stage, step > 0 && `step ${step}/${steps.length}`];
+  const position = ["Succeeded", "Pending"].includes(phase) ? [] : [stage, step > 0 && `step ${stepSummary}`];
   const title = [waitingTitle(waitingOn) || (degraded && "Degraded"), ...position].filter(Boolean).join(" · ");
-  return [title, shortLine(withLocalTimes(degraded ?? waitingOn?.message ?? ""))];
+  const isRoutine = ["Pause", "Soak", "Approval"].includes(waitingOn?.reason);
+  // After a rollback, `degraded` only repeats its cause.
+  const message = (!cause && degraded) || (!isRoutine && waitingOn?.message) || "";
+  return [title, shortLine(withLocalTimes(message))];
 }
 
 // ---- The matrix
@@ -166,24 +186,26 @@ function matrixColumns({ items, group: grouping }) {
   }
   values.sort((left, right) => !left - !right || (grouping === "stage" ? 0 : left.localeCompare(right, "en", { numeric: true })));
   return [
-    { title: "Rollout", sort: "name", cell: (item) => [nameLink("rollout", item.name), phaseBadge(item)] },
+    { title: "Rollout", sort: "name", cell: (item) => [nameLink("rollout", item.name), verdictBadge(item)] },
     ...values.map((value) => ({ title: groupName(grouping, value), cell: (item) => matrixCell(item, grouping, value) })),
   ];
 }
 
-function matrixCell({ name, groups }, grouping, value) {
+function matrixCell({ name, groups, state: verdict }, grouping, value) {
   const totals = groups.find((one) => one.value === value);
   if (!totals) return withAttributes(element("span", "cell muted", "–"), { title: "No clusters" });
   const { states, total } = totals;
   // A few unreachable clusters are normal in a large fleet, and must not hide the progress of the others.
   const state = statesIn(states).find((one) => !isStale({ state: one })) ?? "unreachable";
   const isPartial = state === "updated" && versionsIn(totals).length > 1 && states.updated < total;
-  const { tone, icon } = STATES[isPartial ? "unreachable" : state === "pending" && states.updated ? "updating" : state];
-  const versions = versionsIn(totals).map(([version, count]) => group("span", "message", element("span", version === "unknown" ? "" : "image", version), `\u00a0×${count}`));
+  const style = STATES[isPartial ? "unreachable" : state === "pending" && states.updated ? "updating" : state];
+  // An updated cluster is good news only once the release has passed.
+  const { tone, icon } = style.tone === "good" && verdict !== "updated" ? { tone: "active", icon: "●" } : style;
+  const versions = versionsIn(totals).map(([version, count]) => group("span", "message", element("span", version === "unknown" ? "" : "image", version), total > 1 ? `\u00a0×${count}` : ""));
   const stale = (states.unreachable ?? 0) + (states.unknown ?? 0);
   const summary = describeStates(states);
   const progress = group("div", "cell-progress", icon, thinBar(states, total), stale ? line(`◌\u00a0${stale}`, "message nowrap") : "");
-  const content = [group("p", "", ...versions), progress, element("span", "visually-hidden", summary)];
+  const content = [group("p", "", total > 1 ? "" : icon, ...versions), total > 1 ? progress : "", element("span", "visually-hidden", summary)];
   return withAttributes(link(viewLink({ rollout: name, group: grouping, value }), `cell tone-${tone}`, ...content), { title: summary });
 }
 
@@ -231,7 +253,7 @@ function clusterColumns() {
     { title: "State", sort: "state", cell: (item) => [stateLabel(item.state), ...problemLines(item)] },
     { title: "Rollouts", className: "labeled", cell: assignmentsText },
     HEARTBEAT,
-    { title: "Nodes ready", className: "labeled", cell: (item) => element("span", item.agent?.readyNodes < item.agent?.nodes ? "tone-bad" : "", nodesText(item)) },
+    { title: "Nodes ready", className: "labeled", cell: (item) => element("span", item.agent?.readyNodes < item.agent?.nodes ? "tone-risk" : "", nodesText(item)) },
     { title: "Kubernetes", className: "labeled", cell: ({ agent }) => agent?.kubernetesVersion },
     { title: "Agent", className: "labeled", cell: ({ agent }) => agent?.agentVersion },
   ];

@@ -1,7 +1,8 @@
 // What an approver needs to know: the changes to the clusters of the stage, and how the revision has fared so far.
 
-import { formatValue, thresholdText } from "./chart.js";
-import { byId, element, findRevision, group, link, plural, relativeTime, revisionDetails, revisionName, withAttributes } from "./common.js";
+import { formatValue, judge, thresholdText } from "./chart.js";
+import { byId, clusterNames, element, fetchJson, findRevision, group, link, metricTitle, plural, relativeTime, revisionDetails, revisionName, withAttributes } from "./common.js";
+import { fold } from "./details.js";
 import { runLink } from "./run.js";
 
 // The normal events that are evidence. Warnings are too, except those of a gate that passed in the end.
@@ -13,7 +14,7 @@ const MAX_MEMBERS = 5;
 const MAX_EXPANDED = 5;
 const LINE_CLASSES = { "+": "added", "-": "removed" };
 
-// Fills the review in the action dialog, or hides it if `data` is null. `data` is a rollout with the fields of one run.
+// Fills the review in the action dialog, or hides it without `data`. `data` is a rollout with the fields of one run.
 export function showReview(data) {
   byId("review").hidden = !data;
   byId("action-dialog").classList.toggle("wide", Boolean(data));
@@ -22,7 +23,7 @@ export function showReview(data) {
   const runs = [...new Set([firstRun, run])].map((number) => `runs/${encodeURIComponent(uid)}/${number}`);
   byId("review").replaceChildren(
     group("p", "muted", ...revisionDetails(findRevision(data, revision)), " · ", link(runLink(uid, run), "", "timeline and charts")),
-    section("Evidence so far", runs, (details) => evidence(details, `${revisionName(data)}: `)),
+    section("Evidence so far", runs, (details) => [...measurements(details, data), eventList(details, `${revisionName(data)}: `)]),
     section(stage ? `Changes in ${stage}` : "Changes", [`rollouts/${encodeURIComponent(name)}/runs/${run}/diff`], ([diffs]) => diffs.flatMap(diffGroup)),
   );
 }
@@ -37,40 +38,43 @@ function section(title, paths, render) {
   return group("section", "", element("h3", "", title), body);
 }
 
-async function fetchJson(path) {
-  const response = await fetch(`api/v1/${path}`);
-  if (!response.ok) throw new Error(await response.text());
-  return response.json();
-}
-
 // `prefix` starts the message of an event that was emitted while other runs were in progress.
-function evidence(details, prefix) {
+function eventList(details, prefix) {
   const events = details.flatMap(({ decisions }) => decisions).flatMap(({ at, events: all }) => all.map((event) => ({ at, ...event })));
   const lastPass = events.findLastIndex(({ reason }) => reason === "GatePassed");
   const isResolved = (reason, index) => GATE_WAITS.has(reason) && index < lastPass;
   const relevant = events.filter(({ kind, reason }, index) => (kind === "Warning" ? !isResolved(reason, index) : EVIDENCE.has(reason)));
   const items = relevant.slice(-MAX_EVENTS).map(({ at, kind, message }) => {
-    const icon = kind === "Warning" ? element("span", "tone-bad", "▲ ") : element("span", "tone-good", "✓ ");
+    const icon = kind === "Warning" ? element("span", "tone-risk", "▲ ") : element("span", "tone-good", "✓ ");
     return group("li", "", icon, `${message.replace(prefix, "")} `, group("span", "message nowrap", relativeTime(at)));
   });
   if (relevant.length > MAX_EVENTS) items.unshift(element("li", "muted", `${plural(relevant.length - MAX_EVENTS, "earlier event")} in the timeline`));
-  const metrics = metricLines(details.flatMap(({ rounds }) => rounds));
-  return [
-    items.length > 0 ? group("ul", "", ...items) : element("p", "muted", "This revision has not passed a stage or a gate yet."),
-    metrics.length > 0 ? group("ul", "message", ...metrics) : element("p", "muted", "No metrics were measured."),
-  ];
+  const warnings = relevant.filter(({ kind }) => kind === "Warning").length;
+  return fold("review", warnings > 0 ? `Events · ▲ ${plural(warnings, "warning")}` : "Events", items.length > 0 ? [group("ul", "", ...items)] : []);
 }
 
-function metricLines(rounds) {
-  const points = rounds.flatMap(({ stage, metrics }) => Object.entries(metrics).map(([name, point]) => ({ label: stage ? `${stage}, ${name}` : name, ...point })));
-  return [...new Set(points.map(({ label }) => label))].map((label) => {
-    const own = points.filter((point) => point.label === label);
-    const [values, last] = [own.flatMap(({ spread }) => spread ?? []), own.at(-1)];
-    const range = [...new Set([Math.min(...values), Math.max(...values)])].map((value) => formatValue(value, last.unit)).join(" to ");
-    const failed = own.filter((point) => point.failed > 0).length;
-    const result = failed > 0 ? element("b", "tone-bad", `${plural(failed, "measurement")} failed`) : "no measurement failed";
-    return group("li", "", `${label}: ${values.length > 0 ? `${range}${thresholdText(last)}; ` : ""}`, result);
+// Lists the measurements of each stage up to the one to approve. A stage without any says so.
+function measurements(details, { stage: next, stages, hasEntered }) {
+  const rounds = details.flatMap((run) => run.rounds);
+  const earlier = stages.slice(0, stages.findIndex(({ name }) => name === next) + 1).map(({ name }) => name);
+  return [...new Set([...earlier, ...rounds.map(({ stage = "" }) => stage), next])].map((name) => {
+    const own = rounds.filter(({ stage = "" }) => stage === name).map(({ metrics }) => metrics);
+    const lines = [...new Set(own.flatMap(Object.keys))].map((metric) => metricLine(metric, own.map((round) => round[metric]).filter(Boolean)));
+    const none = element("p", "muted", name === next && !hasEntered ? "○ Not updated yet, so nothing was measured" : "○ Nothing was measured");
+    return withAttributes(group("div", "measured", element("h4", "", name || "Updated clusters"), group("div", "", ...(lines.length > 0 ? lines : [none]))), { "data-measured": name });
   });
+}
+
+function metricLine(metric, points) {
+  const [values, last] = [points.flatMap(({ spread }) => spread ?? []), points.at(-1)];
+  const range = values.length > 0 ? [...new Set([Math.min(...values), Math.max(...values)].map((value) => formatValue(value, last.unit)))].join(" to ") : "";
+  const names = [...new Set(points.flatMap(({ members = {}, checks = [] }) => [...Object.keys(members), ...checks.flatMap(({ member }) => member ?? [])]))];
+  const count = Math.max(names.length, ...points.map(({ clusters }) => clusters));
+  const source = names.length > 0 ? `on ${clusterNames({ count, names: names.slice(0, MAX_MEMBERS) })}` : count > 0 ? `no data from ${plural(count, "cluster")}` : "not measured by cluster";
+  const failed = points.filter((point) => point.failed > 0).length;
+  const { tone, text } = judge(last, {});
+  return group("p", "", element("span", `state tone-${tone}`, text), ` ${metricTitle(metric)} `, element("b", "", range), ` ${source}`,
+    element("span", "message", thresholdText(last)), failed > 0 ? element("b", "tone-risk", ` ▲ ${plural(failed, "measurement")} failed`) : "");
 }
 
 function diffGroup({ members, objects, note }) {

@@ -1,7 +1,7 @@
 // The run page: a run's timeline, analysis charts and events. The URL identifies the run by rollout UID and run number, so
 // links keep working after the rollout is deleted.
 
-import { drawCharts, redraw } from "./chart.js";
+import { drawCharts, stepLabel } from "./chart.js";
 import {
   absoluteTime, byId, duration, element, group, patch, plural, podsSuffix, relativeTime, revisionDetails, sentenceCase, setNote, setText,
   timeElement, versionOf, viewLink,
@@ -15,22 +15,23 @@ const POLL_MILLIS = 5_000;
 const MAX_PODS = 20;
 
 const PHASES = {
-  Updating: { tone: "busy", text: "updating" },
+  Updating: { tone: "active", text: "updating" },
   Pausing: { tone: "neutral", text: "pause" },
-  AwaitingApproval: { tone: "busy", text: "waiting for approval" },
+  AwaitingApproval: { tone: "person", text: "waiting for approval" },
   Soaking: { tone: "neutral", text: "soak" },
   RollingBack: { tone: "bad", text: "rolling back" },
 };
 // Hold reasons that are not errors.
-const PLANNED_HOLDS = { Paused: { tone: "busy", text: "paused by a user" }, Approval: PHASES.AwaitingApproval };
-export const OUTCOME_TONES = { Succeeded: "good", RolledBack: "bad", Failed: "bad", Aborted: "bad", Superseded: "neutral", Reverted: "neutral", Abandoned: "neutral" };
+const PLANNED_HOLDS = { Paused: { tone: "neutral", text: "paused by a user" }, Approval: PHASES.AwaitingApproval };
+// The history does not say whether a success was measured, so it is not green.
+export const OUTCOME_TONES = { Succeeded: "active", RolledBack: "bad", Failed: "person", Aborted: "bad", Superseded: "neutral", Reverted: "neutral", Abandoned: "neutral" };
 // Reasons of the events that a user causes.
 const USER_EVENTS = new Set(["Approved", "Aborted", "Expedited", "Retried", "Paused", "Resumed", "HubAccepted"]);
 // The icons and tones of the events about clusters that fall behind. The run continues, so none of them is an error.
 const LAG_EVENTS = {
   MemberPostponed: STATES.postponed,
   MemberRetryPlanned: STATES.awaitingRetry,
-  MemberRetryStarted: STATES.updating,
+  MemberRetryStarted: STATES.retrying,
   MemberRetryPassed: STATES.updated,
 };
 // Reasons of the events that repeat the cause at the top of the page.
@@ -53,15 +54,12 @@ export async function showRun() {
   const selected = runFromUrl();
   byId("run").hidden = !selected;
   byId("overview").hidden = Boolean(selected);
-  if (!selected) return;
+  if (!selected) return void (rendered = {});
   const { hash } = location;
   if (rendered.hash !== hash) {
     // Hide the previous run while this one loads.
     byId("run-details").hidden = true;
     rendered = { hash, json: null };
-  } else {
-    // The window may have been resized while the page was hidden.
-    redraw();
   }
   let keepPolling = true;
   try {
@@ -105,7 +103,7 @@ function draw(details) {
   byId("back").href = viewLink({ rollout: details.rollout });
   setText(byId("back"), `Rollout ${details.rollout}`);
   const outcome = details.outcome ?? "InProgress";
-  byId("run-outcome").className = `phase tone-${OUTCOME_TONES[outcome] ?? "busy"}`;
+  byId("run-outcome").className = `phase tone-${OUTCOME_TONES[outcome] ?? "active"}`;
   setText(byId("run-outcome"), sentenceCase(outcome));
   byId("run").dataset.outcome = outcome;
   const took = finished ? `, took ${duration(finished - started)}` : "";
@@ -118,11 +116,8 @@ function draw(details) {
   setText(byId("run-gaps"), describeGaps(details));
   drawEvidence();
   drawTimeline(details.decisions, [started, end]);
-  // Measurements continue after the run, during a rollback window.
-  const span = [started, Math.max(end, details.rounds.at(-1)?.at ?? 0)];
-  const stepStarts = details.decisions.filter(({ events }) => events.some(({ reason }) => reason === "StepStarted"));
-  const steps = stepStarts.map(({ at, stage, step }) => ({ at, label: stepLabel(stage, step) }));
-  byId("run-charts-note").hidden = drawCharts(byId("run-charts"), details.rounds, steps, span) > 0;
+  const run = { ...details, version: versionOf(details), isRolledBack: OUTCOME_TONES[outcome] === "bad" };
+  byId("run-charts-note").hidden = drawCharts(byId("run-charts"), run) > 0;
   drawEvents(details, started);
 }
 
@@ -152,12 +147,6 @@ function podEvidence(cluster, { namespace, pod, container, exitCode, reason, eve
   );
 }
 
-// Step 0 is the approval before a stage.
-function stepLabel(stage, step) {
-  if (!stage) return `step ${step}`;
-  return step === 0 ? stage : `${stage}, step ${step}`;
-}
-
 // Explains which parts of the history are missing from a response. Returns an empty string if none are.
 export function describeGaps({ missingFiles, deletedUntil, deletionReason }) {
   const parts = [];
@@ -181,7 +170,7 @@ function timelineSegments(decisions, [started, end]) {
 
 function segmentStyle(phase, holdReason) {
   if (!holdReason || phase === "RollingBack") return PHASES[phase];
-  return PLANNED_HOLDS[holdReason] ?? { tone: "bad", text: `on hold: ${waitingTitle({ reason: holdReason })}` };
+  return PLANNED_HOLDS[holdReason] ?? { tone: "person", text: `on hold: ${waitingTitle({ reason: holdReason })}` };
 }
 
 function drawTimeline(decisions, span) {
@@ -214,13 +203,13 @@ function drawEvents({ decisions, reason: cause }, started) {
   };
   patch(byId("run-events"), ...entries.map((entry, index) => {
     const { kind, reason, message, repeats } = entry;
-    const usual = kind === "Warning" ? { tone: "bad", icon: "▲" } : { icon: "·" };
+    const usual = kind === "Warning" ? STATES.atRisk : { icon: "·" };
     const { tone, icon: usualIcon } = LAG_EVENTS[reason] ?? usual;
     const icon = USER_EVENTS.has(reason) ? "☻" : usualIcon;
     const title = sentenceCase(reason);
-    const text = cause && CAUSE_EVENTS.has(reason) ? [fold(`event ${index}`, title, [message])] : [element("b", "", title), ` ${message}`];
+    const text = cause && CAUSE_EVENTS.has(reason) ? [fold(`event ${index}`, title, [message])] : [message];
     const more = fold(`repeats ${index}`, `${repeats.length} more`, repeats.map((one) => group("p", "", timeOf(one), ` ${one.message}`)));
-    const item = group("li", tone ?? "", timeOf(entry), element("span", "icon", icon), group("div", "", ...text, more));
+    const item = group("li", "", timeOf(entry), element("span", `tone-${tone ?? "neutral"}`, icon), group("div", "", ...text, more));
     item.dataset.reason = reason;
     return item;
   }));

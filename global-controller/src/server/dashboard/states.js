@@ -1,19 +1,22 @@
 // The words, icons and colors of states, phases and waiting reasons.
 
-import { element, sentenceCase } from "./common.js";
+import { element, group, metricTitle, sentenceCase, withAttributes } from "./common.js";
 
-// The `state` of a row, most urgent first.
+// The `state` of a row, most urgent first. style.css says what each tone means.
 export const STATES = {
-  attention: { tone: "bad", icon: "▲", text: "needs attention" },
-  approval: { tone: "busy", icon: "◔", text: "awaiting approval" },
+  attention: { tone: "person", icon: "⚑", text: "needs attention" },
+  atRisk: { tone: "risk", icon: "▲", text: "at risk" },
+  approval: { tone: "person", icon: "✎", text: "awaiting approval" },
+  rolledBack: { tone: "bad", icon: "↩", text: "rolled back" },
+  awaitingRetry: { tone: "risk", icon: "↻", text: "awaiting retry" },
+  retrying: { tone: "risk", icon: "↻", text: "retrying" },
+  postponed: { tone: "neutral", icon: "◷", text: "postponed" },
   unreachable: { tone: "neutral", icon: "◌", text: "unreachable" },
   unknown: { tone: "neutral", icon: "◌", text: "no heartbeat yet" },
-  updating: { tone: "busy", icon: "◐", text: "in progress" },
-  paused: { tone: "busy", icon: "❚❚", text: "paused" },
-  awaitingRetry: { tone: "busy", icon: "↻", text: "awaiting retry" },
-  postponed: { tone: "busy", icon: "◷", text: "postponed" },
-  rolledBack: { tone: "bad", icon: "↩", text: "rolled back" },
+  updating: { tone: "active", icon: "◐", text: "in progress" },
+  paused: { tone: "neutral", icon: "❚❚", text: "paused" },
   pending: { tone: "neutral", icon: "○", text: "not updated" },
+  notMeasured: { tone: "neutral", icon: "?", text: "not measured" },
   updated: { tone: "good", icon: "✓", text: "updated" },
   reachable: { tone: "good", icon: "●", text: "no errors" },
 };
@@ -32,24 +35,6 @@ export const OUTCOMES = {
   HookFailed: "hook failed",
   Withdrawn: "withdrawn",
 };
-
-const PHASES = {
-  Pending: { tone: "neutral", icon: "○" },
-  Progressing: { tone: "busy", icon: "◐" },
-  Verifying: { tone: "busy", icon: "◔" },
-  Paused: { tone: "busy", icon: "❚❚" },
-  Holding: { tone: "bad", icon: "▲" },
-  RollingBack: { tone: "bad", icon: "↩" },
-  RolledBack: { tone: "bad", icon: "↩" },
-  Succeeded: { tone: "good", icon: "✓" },
-  Failed: { tone: "bad", icon: "✕" },
-};
-// The API reports a wait for approval as Holding, but it is a planned stop and not an error.
-const AWAITING_APPROVAL = { tone: "busy", icon: "◔", text: "Awaiting approval" };
-// The phase stays Succeeded when a failure in the rollback window is only reported.
-const DEGRADED = { tone: "bad", icon: "▲", text: "Succeeded, degraded" };
-// Only the health of the pods was checked, so this is not green.
-const NOT_MEASURED = { tone: "neutral", icon: "✓", text: "Succeeded, not measured" };
 
 // A title for each value of status.waitingOn.reason (see `WaitingOn` in rollout-core).
 const WAITING_TITLES = {
@@ -111,7 +96,7 @@ const WAITING_TITLES = {
   ManagedByGitOps: "Workload managed by GitOps",
   UpdateBlocked: "Update blocked",
   MemberHealth: "Waiting for clusters to become healthy",
-  Pause: "Pause between steps",
+  Pause: "Waiting for the step to end",
   Approval: "Waiting for approval",
   Soak: "Soak after the last step",
   SourceMissing: "Analysis source not found",
@@ -131,22 +116,32 @@ const WAITING_TITLES = {
   Decision: "Waiting for the controller",
 };
 
-const isDegraded = ({ waitingOn }) => waitingOn?.reason === "DegradedAfterSuccess";
-
 export const waitingTitle = (waiting) => (waiting ? WAITING_TITLES[waiting.reason] ?? sentenceCase(waiting.reason) : "");
 
-function phaseStyle(data) {
-  if (isDegraded(data)) return DEGRADED;
-  if (data.phase === "Succeeded" && data.notMeasured) return NOT_MEASURED;
-  return PHASES[data.phase] ?? { tone: "neutral", icon: "○" };
+export const iconOf = ({ icon }) => withAttributes(element("span", "icon", icon), { "aria-hidden": "true" });
+
+// Returns the tone, icon and text that say how a rollout is going. Only passing measurements make it green.
+export function verdictOf({ state, phase, outlooks, run, gate }) {
+  const style = STATES[state];
+  if (state === "notMeasured") return { ...style, text: "Succeeded, not measured" };
+  if (state === "updating" && phase === "Verifying") {
+    if (outlooks[run]?.kind === "passing") return { tone: "good", icon: "◔", text: "Going well" };
+    return { ...style, icon: "◔", text: gate?.mode ? "Waiting, not measured" : "Verifying" };
+  }
+  const isPhaseVague = ["attention", "atRisk", "approval", "paused"].includes(state);
+  return { ...style, text: sentenceCase(isPhaseVague ? style.text : phase ?? "New") };
 }
 
-export function phaseBadge(data) {
-  const awaitsApproval = data.state === "approval" || (data.phase === "Holding" && data.waitingOn?.reason === "Approval");
-  const phase = awaitsApproval ? AWAITING_APPROVAL : phaseStyle(data);
-  const paused = data.paused && data.phase !== "Paused" ? ", paused" : "";
-  const { tone, icon } = data.state === "attention" && phase.tone !== "bad" ? { tone: "bad", icon: "▲" } : phase;
-  return element("span", `phase tone-${tone}`, `${icon} ${phase.text ?? sentenceCase(data.phase ?? "New")}${paused}`);
+// Says in a few words what puts a rollout at risk. Undefined if nothing does.
+export function describeRisk({ outlooks }) {
+  const describe = ({ kind, metric = "", cluster } = {}) =>
+    ({ metric: metricTitle(metric), noData: `${metricTitle(metric)} has no data`, crash: "Containers crashed", retry: `Cluster ${cluster} failed once` })[kind];
+  return Object.values(outlooks).map(describe).find(Boolean);
+}
+
+export function verdictBadge(data) {
+  const verdict = verdictOf(data);
+  return group("span", `phase tone-${verdict.tone}`, iconOf(verdict), ` ${verdict.text}${data.paused && data.state !== "paused" ? ", paused" : ""}`);
 }
 
 export function stateLabel(state, className = "state") {

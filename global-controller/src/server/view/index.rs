@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crds::ClusterScopeRolloutStatus;
-use rollout_core::{ConditionSummary, MemberInfo, MemberMap, MemberName, Reachability};
+use rollout_core::{ConditionSummary, MemberInfo, MemberMap, MemberName, Outlook, Reachability};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -25,7 +25,7 @@ use crate::server::auth::visibility::Visibility;
 /// Interval at which statuses are read again without a notification, because a few depend on the time.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 /// Labels with more values than this cannot be used for grouping. Enough for a country's states.
-const MAX_GROUPS: usize = 60;
+pub(super) const MAX_GROUPS: usize = 60;
 /// Maximum number of labels offered for grouping.
 const MAX_LABELS: usize = 50;
 /// Maximum number of cached matrix rows: 20 pages.
@@ -71,7 +71,7 @@ struct Scope {
 /// The members that a user may see.
 #[derive(Default, Serialize)]
 pub(super) struct Fleet {
-    total: usize,
+    pub total: usize,
     unreachable: usize,
     unknown: usize,
     /// The label keys that can be used for grouping, the most useful first.
@@ -230,7 +230,7 @@ impl Index {
                 && started.elapsed() >= time_limit
             {
                 self.has_deferred_rows = true;
-                return Some(self.build_view(object, status, &[]));
+                return Some(Arc::new(self.build_view(object, status, &[])));
             }
             self.view_of(object)
         });
@@ -242,10 +242,10 @@ impl Index {
         object: &HubRollout,
         status: &ClusterScopeRolloutStatus,
         conditions: &[ConditionSummary],
-    ) -> Arc<RolloutView> {
+    ) -> RolloutView {
         let mirror = self.caches.mirror.read();
         let state = object.metadata.uid.as_ref().and_then(|uid| Some(&mirror.rollout(uid)?.state));
-        Arc::new(RolloutView::of(object, state, status.clone(), conditions))
+        RolloutView::of(object, state, status.clone(), conditions)
     }
 
     pub fn rollout(&mut self, name: &str) -> Option<Arc<RolloutView>> {
@@ -264,7 +264,13 @@ impl Index {
         let unpublished = ClusterScopeRolloutStatus::default();
         let status = summary.as_ref().map(|summary| &summary.status).or(object.status.as_ref()).unwrap_or(&unpublished);
         let conditions = summary.as_ref().map_or(&[][..], |summary| &summary.conditions);
+        let outlooks = self.caches.catch_panic(uid, || {
+            let Snapshot { state, inputs, .. } = self.caches.snapshot(uid, &self.members);
+            Outlook::of_runs(&state, &inputs)
+        });
+        let held_runs = summary.as_ref().map(|summary| summary.held_runs.clone()).unwrap_or_default();
         let view = self.build_view(object, status, conditions);
+        let view = Arc::new(view.with_outlooks(outlooks.unwrap_or_default(), &held_runs));
         let cached = CachedRollout { view: Arc::clone(&view), built_in: generation };
         self.rollouts.insert(uid.clone(), cached);
         Some(view)

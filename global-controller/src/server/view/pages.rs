@@ -1,11 +1,13 @@
 //! Builds the JSON of each page. Every page has one table, and contains only what its user may see.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::index::{Fleet, Index};
+use super::index::{Fleet, Index, MAX_GROUPS};
+use super::ladder::build_ladder;
 use super::membership::has_member;
 use super::placement::{Placement, placements};
 use super::query::{Grouping, PageKind, PageLimits, PageQuery, PageRequest, ROW_LIMITS, Table};
@@ -14,6 +16,8 @@ use crate::server::auth::visibility::Visibility;
 
 /// Default and maximum number of rollouts in the matrix. Each one that changed costs a pass over its members.
 const MATRIX_LIMITS: PageLimits = PageLimits { default: 25, max: 25 };
+/// The largest fleet for which the matrix has one column per cluster by default, and as many rows as a list.
+const SMALL_FLEET: usize = 10;
 /// Time that a list spends on computing statuses. Short enough for a first view within 1s.
 const STATUS_TIME_LIMIT: Duration = Duration::from_millis(150);
 
@@ -54,6 +58,13 @@ fn rollout_rows(index: &mut Index, query: &PageQuery, visibility: &Visibility) -
     rows.collect()
 }
 
+/// Keeps the rollouts of the requested namespace. Returns the namespaces of all, for the user to choose from.
+fn filter_by_namespace(rows: &mut Vec<RolloutRow>, query: &PageQuery) -> Value {
+    let all = json!(rows.iter().flat_map(|row| &row.view.namespaces).collect::<BTreeSet<_>>());
+    rows.retain(|row| query.namespace.as_ref().is_none_or(|namespace| row.view.namespaces.contains(namespace)));
+    all
+}
+
 /// Lists the rollouts in which a search may have missed an image.
 fn list_unknown_images(rows: &[RolloutRow], query: &PageQuery) -> Value {
     let unknown = rows.iter().filter_map(|row| {
@@ -74,24 +85,29 @@ fn image_search(index: &mut Index, PageRequest { query, visibility, .. }: &PageR
 }
 
 fn rollout_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest) -> Page {
-    let rollouts = rollout_rows(index, query, visibility);
+    let mut rollouts = rollout_rows(index, query, visibility);
+    let namespaces = filter_by_namespace(&mut rollouts, query);
     let unknown = list_unknown_images(&rollouts, query);
     let mut body = Table::select(rollouts, query, ROW_LIMITS).to_json(|row| row.to_json(&query.search));
     body["unknownImages"] = unknown;
+    body["namespaces"] = namespaces;
     Page { body, members: Vec::new() }
 }
 
 fn matrix(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest, fleet: &Fleet) -> Page {
-    let rollouts = rollout_rows(index, query, visibility);
+    let mut rollouts = rollout_rows(index, query, visibility);
+    let namespaces = filter_by_namespace(&mut rollouts, query);
     let unknown = list_unknown_images(&rollouts, query);
     let staged = rollouts.iter().filter(|row| !row.view.stages.is_empty()).count();
     let grouping = select_grouping(query, fleet, staged * 2 > rollouts.len());
-    let mut body = Table::select(rollouts, query, MATRIX_LIMITS).to_json(|row| {
+    let limits = if fleet.total <= SMALL_FLEET { ROW_LIMITS } else { MATRIX_LIMITS };
+    let mut body = Table::select(rollouts, query, limits).to_json(|row| {
         let mut item = row.to_json(&query.search);
         item["groups"] = json!(*index.totals(&row.view.uid, &grouping));
         item
     });
     body["unknownImages"] = unknown;
+    body["namespaces"] = namespaces;
     body["group"] = json!(grouping);
     Page { body, members: Vec::new() }
 }
@@ -104,15 +120,24 @@ fn rollout(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) 
     }
     let snapshot = index.snapshot(&view.uid);
     let grouping = select_grouping(query, fleet, !view.stages.is_empty());
-    let rows = snapshot.iter().flat_map(placements);
-    let rows = rows.filter(|row| query.value.as_ref().is_none_or(|value| value == row.group(&grouping)));
+    let rows: Vec<_> = snapshot.iter().flat_map(placements).collect();
+    let mut ladders = json!({});
+    if let Some(snapshot) = &snapshot {
+        for run in &snapshot.state.runs {
+            if run.number.get() == view.run || run.is_rolled_back() || view.outlooks.contains_key(&run.number) {
+                let stages = build_ladder(run, snapshot, &rows);
+                ladders[run.number.to_string()] = json!({"revision": run.revision, "stages": stages});
+            }
+        }
+    }
+    let rows = rows.into_iter().filter(|row| query.value.as_ref().is_none_or(|value| value == row.group(&grouping)));
     let table = Table::select(rows, query, ROW_LIMITS);
     let mut body = table.to_json(Placement::to_json);
     body["rollout"] = json!(*view);
     let images = index.images(&view.uid);
     body["workloads"] = json!(images.workloads());
     body["workloadsTruncated"] = json!(images.workloads_truncated);
-    body["groups"] = json!(*index.totals(&view.uid, &grouping));
+    body["ladders"] = ladders;
     if !view.stages.is_empty() {
         body["stageTotals"] = json!(*index.totals(&view.uid, &Grouping::Stage));
     }
@@ -148,6 +173,8 @@ fn select_grouping(query: &PageQuery, fleet: &Fleet, prefer_stages: bool) -> Gro
     match &query.group {
         Some(Grouping::Stage) => Grouping::Stage,
         Some(Grouping::Label(key)) if fleet.labels.contains(key) => Grouping::Label(key.clone()),
+        Some(Grouping::Cluster) if fleet.total <= MAX_GROUPS => Grouping::Cluster,
+        _ if fleet.total <= SMALL_FLEET => Grouping::Cluster,
         _ if prefer_stages => Grouping::Stage,
         _ => fleet.labels.first().cloned().map_or(Grouping::Stage, Grouping::Label),
     }

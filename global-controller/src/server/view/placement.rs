@@ -58,6 +58,9 @@ impl<'a> Placement<'a> {
         let canary = snapshot.state.members.get(member).and_then(|record| record.pod_canary.as_deref());
         let state = connection_state(info).unwrap_or_else(|| {
             match progress_state(current_phase(&snapshot.state, member), outcome) {
+                DisplayState::Updating | DisplayState::Updated if is_being_retried(&snapshot.state, member) => {
+                    DisplayState::Retrying
+                }
                 DisplayState::Updated if canary.is_some() => DisplayState::Updating,
                 state @ (DisplayState::Pending | DisplayState::RolledBack) => {
                     waiting_state(&snapshot.state, member).unwrap_or(state)
@@ -89,6 +92,7 @@ impl<'a> Placement<'a> {
     pub fn group(&self, grouping: &Grouping) -> &'a str {
         match grouping {
             Grouping::Stage => self.snapshot.state.stage_of(self.member, &self.snapshot.inputs),
+            Grouping::Cluster => self.member,
             Grouping::Label(key) => self.info.labels.get(key).map_or("", String::as_str),
         }
     }
@@ -223,6 +227,13 @@ pub(super) fn waiting_state(state: &RolloutState, member: &MemberName) -> Option
     Some(if attempt.has_failed_once() { DisplayState::AwaitingRetry } else { DisplayState::Postponed })
 }
 
+/// Returns whether a member has failed once in a run in progress, and has not passed its second update yet.
+fn is_being_retried(state: &RolloutState, member: &MemberName) -> bool {
+    state.members.get(member).is_some_and(|MemberRecord { run, attempt, .. }| {
+        attempt.has_failed_once() && attempt.is_lagging() && state.active_runs().any(|active| active.id == *run)
+    })
+}
+
 /// Returns the state of a reachable member. A healthy report alone does not make it updated, because the report may be
 /// for an earlier run or for a rollback.
 pub(super) fn progress_state(phase: MemberPhase, outcome: Option<ReportOutcome>) -> DisplayState {
@@ -268,7 +279,7 @@ impl Row for Placement<'_> {
     }
 }
 
-/// The totals of one rollout in one group of members: a cell of the matrix, or a row of the fleet grid.
+/// The totals of one rollout in one group of members: a cell of the matrix, or a stage.
 #[derive(Debug, Serialize)]
 pub(super) struct GroupTotals {
     value: String,

@@ -47,6 +47,8 @@ pub(crate) struct PageQuery {
     pub watch: bool,
     pub(super) search: Search,
     pub(super) state: Option<DisplayState>,
+    /// Lists only the rollouts that change this namespace.
+    pub(super) namespace: Option<String>,
     pub(super) sort: Sort,
     pub(super) reverse: bool,
     pub(super) offset: usize,
@@ -61,15 +63,18 @@ pub(crate) struct PageQuery {
 #[serde(rename_all = "camelCase")]
 pub(super) enum DisplayState {
     Attention,
+    AtRisk,
     Approval,
+    RolledBack,
+    AwaitingRetry,
+    Retrying,
+    Postponed,
     Unreachable,
     Unknown,
     Updating,
     Paused,
-    AwaitingRetry,
-    Postponed,
-    RolledBack,
     Pending,
+    NotMeasured,
     Updated,
     Reachable,
 }
@@ -85,11 +90,12 @@ pub(super) enum Sort {
     Started,
 }
 
-/// How members are grouped. Written as `stage` or `label:KEY`.
+/// How members are grouped. Written as `stage`, `cluster` or `label:KEY`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(super) enum Grouping {
     Stage,
+    Cluster,
     Label(String),
 }
 
@@ -100,7 +106,8 @@ impl TryFrom<String> for Grouping {
         match text.strip_prefix("label:") {
             Some(key) => Ok(Self::Label(key.to_owned())),
             None if text == "stage" => Ok(Self::Stage),
-            None => Err("expected stage or label:KEY"),
+            None if text == "cluster" => Ok(Self::Cluster),
+            None => Err("expected stage, cluster or label:KEY"),
         }
     }
 }
@@ -109,6 +116,7 @@ impl From<Grouping> for String {
     fn from(grouping: Grouping) -> Self {
         match grouping {
             Grouping::Stage => "stage".to_owned(),
+            Grouping::Cluster => "cluster".to_owned(),
             Grouping::Label(key) => format!("label:{key}"),
         }
     }

@@ -1,7 +1,7 @@
 //! Rollouts and members as pages show them.
 
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{
@@ -11,7 +11,7 @@ use crds::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
-use rollout_core::{ConditionSummary, MemberInfo, MemberPhase, Reachability, RolloutState, Run, RunNumber, Step};
+use rollout_core::{ConditionSummary, MemberInfo, MemberPhase, Outlook, Reachability, RolloutState, Run, RunNumber};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -33,7 +33,11 @@ pub(super) struct RolloutView {
     /// `metadata.uid`, used in links to the rollout's runs.
     pub uid: String,
     pub labels: BTreeMap<String, String>,
+    /// The namespaces that the spec changes.
+    pub namespaces: BTreeSet<String>,
     pub state: DisplayState,
+    /// How each run in progress or in its rollback window is doing.
+    pub outlooks: BTreeMap<RunNumber, Outlook>,
     /// The message of the `Degraded` condition, if it is true.
     pub degraded: Option<String>,
     /// `status.versionSummary`, such as "v1 (v2 rolled back)". Before the first run, the version of the spec.
@@ -54,11 +58,8 @@ pub(super) struct RolloutView {
     pub revisions: Vec<RevisionStatus>,
     /// Current step, starting at 1. It is 0 while the stage waits for its `approvalBefore`.
     pub step: i32,
-    /// Weight of each step of the current stage in percent, including any implicit final step.
-    pub steps: Vec<i32>,
-    /// `pods` of the steps that set it, by step number.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub step_pods: BTreeMap<usize, crds::IntOrPercent>,
+    /// The step and the number of steps, such as "2/3".
+    pub step_summary: String,
     /// A description of each entry of `status.podCanaries`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub pod_canaries: Vec<String>,
@@ -96,23 +97,20 @@ pub(super) struct RolloutView {
 pub(super) struct RunView {
     #[serde(flatten)]
     status: RunStatus,
+    state: DisplayState,
     /// The number under which the run started. An edit to the strategy gives it a new one.
     first_run: RunNumber,
-    /// As in [`RolloutView::steps`].
-    steps: Vec<i32>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    step_pods: BTreeMap<usize, crds::IntOrPercent>,
     /// Whether the run has reached a member of its stage. Until then it waits at the entry.
     has_entered: bool,
 }
 
 impl RunView {
-    fn of(status: RunStatus, runs: &[Run]) -> Self {
+    fn of(status: RunStatus, runs: &[Run], is_paused: bool) -> Self {
         let run = runs.iter().find(|run| run.number == RunNumber::new(status.run));
+        let usual = if is_paused { DisplayState::Paused } else { DisplayState::Updating };
         Self {
+            state: if status.waiting_on.reason == Reason::Approval { DisplayState::Approval } else { usual },
             first_run: run.map_or(RunNumber::new(status.run), |run| run.id.first_number()),
-            steps: run.map(|run| step_weights(&run.stage_spec().steps)).unwrap_or_default(),
-            step_pods: run.map(|run| step_pods(&run.stage_spec().steps)).unwrap_or_default(),
             has_entered: run.is_some_and(|run| !run.admitted.is_empty()),
             status,
         }
@@ -146,20 +144,6 @@ impl RejectedRun {
     }
 }
 
-fn step_weights(explicit: &[Step]) -> Vec<i32> {
-    let weights = explicit.iter().map(|step| i32::from(step.weight.percent()));
-    let mut steps: Vec<i32> = weights.filter(|weight| *weight > 0).collect();
-    if steps.last() != Some(&100) || explicit.last().is_some_and(|step| step.pods.is_some()) {
-        steps.push(100);
-    }
-    steps
-}
-
-fn step_pods(explicit: &[Step]) -> BTreeMap<usize, crds::IntOrPercent> {
-    let numbered = explicit.iter().filter(|step| step.weight.percent() > 0).zip(1..);
-    numbered.filter_map(|(step, number)| Some((number, step.pods?))).collect()
-}
-
 impl RolloutView {
     /// Builds the view of a rollout from its spec, state and status. Without a valid spec, the payload is only a
     /// list of objects.
@@ -172,8 +156,6 @@ impl RolloutView {
         let rollout = object.desired().rollout();
         let runs = state.map_or(&[][..], |state| &state.runs);
         let run = runs.last().filter(|run| status.revision.as_ref() == Some(&run.revision));
-        let explicit =
-            run.map(|run| &run.stage_spec().steps).or_else(|| Some(&rollout?.pipeline.stages.first()?.steps));
         // The spec's payload is not the one that the status describes while it is queued.
         let running = if status.queued_revision.is_some() { run.map(|run| &run.payload) } else { None };
         let payload = running.or_else(|| Some(&rollout?.payload.as_ref()?.content));
@@ -188,24 +170,26 @@ impl RolloutView {
             _ => &status.version_summary,
         };
         let version = Some(version.clone()).filter(|version| !version.is_empty());
+        let paused = rollout.is_some_and(|rollout| rollout.paused);
         Self {
             name: object.name_any(),
             labels: object.labels().clone(),
+            namespaces: object.scopes().namespaces.clone(),
             state: rollout_state(&status, conditions),
+            outlooks: BTreeMap::new(),
             degraded: message_if_true(&status, conditions, "Degraded").cloned(),
             version: version.or_else(|| Some(status.revision.as_ref()?.short().to_owned())),
             uid: object.metadata.uid.clone().unwrap_or_default(),
             phase: status.phase,
-            paused: rollout.is_some_and(|rollout| rollout.paused),
+            paused,
             run: status.run,
             stage: status.stage,
             stages: status.stages,
-            runs: status.runs.into_iter().map(|run| RunView::of(run, runs)).collect(),
+            runs: status.runs.into_iter().map(|run| RunView::of(run, runs, paused)).collect(),
             rejected_runs: runs.iter().filter_map(RejectedRun::of).collect(),
             revisions: status.revisions,
             step: status.step,
-            steps: explicit.map(|steps| step_weights(steps)).unwrap_or_default(),
-            step_pods: explicit.map(|steps| step_pods(steps)).unwrap_or_default(),
+            step_summary: status.step_summary,
             pod_canaries: status.pod_canaries.iter().map(ToString::to_string).collect(),
             weight: status.weight,
             counts: status.counts,
@@ -230,15 +214,35 @@ impl RolloutView {
         }
     }
 
+    /// Adds how each run is doing. In a pipeline, the rollout has the state of its most urgent run.
+    pub fn with_outlooks(mut self, outlooks: BTreeMap<RunNumber, Outlook>, held_runs: &BTreeSet<RunNumber>) -> Self {
+        for run in &mut self.runs {
+            let number = RunNumber::new(run.status.run);
+            if held_runs.contains(&number) {
+                run.state = DisplayState::Attention;
+                self.state = DisplayState::Attention;
+            } else if outlooks.get(&number).is_some_and(Outlook::is_at_risk) {
+                run.state = DisplayState::AtRisk;
+            }
+        }
+        // A run in its rollback window is not in `runs`.
+        if outlooks.values().any(Outlook::is_at_risk) {
+            self.state = self.state.min(DisplayState::AtRisk);
+        }
+        Self { outlooks, ..self }
+    }
+
     /// Returns the fields that lists show.
     pub fn to_list_item(&self) -> Value {
         let shorten = |text: &str| truncate_middle(text, MAX_MESSAGE_CHARS);
         let runs = self.runs.iter().map(|RunView { status: run, .. }| {
             json!({"revision": run.revision, "version": run.version, "stage": run.stage, "reason": run.waiting_on.reason})
         });
+        let rejected = self.rejected_runs.iter().find(|rejected| rejected.run.get() == self.run);
         json!({
             "name": self.name,
             "state": self.state,
+            "cause": rejected.map(|rejected| &rejected.cause),
             "runs": runs.collect::<Vec<_>>(),
             "phase": self.phase,
             "paused": self.paused,
@@ -246,7 +250,9 @@ impl RolloutView {
             "version": self.version,
             "stage": self.stage,
             "step": self.step,
-            "steps": self.steps,
+            "stepSummary": self.step_summary,
+            "run": self.run,
+            "outlooks": self.outlooks,
             "counts": self.counts,
             "healthySummary": self.healthy_summary,
             "waitingOn": self.waiting_on.as_ref().map(|one| json!({"reason": one.reason, "message": shorten(&one.message)})),
@@ -279,15 +285,21 @@ fn message_if_true<'a>(
 fn rollout_state(status: &ClusterScopeRolloutStatus, conditions: &[ConditionSummary]) -> DisplayState {
     let mut waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));
     let needs_approval = waits.any(|waiting| waiting.reason == Reason::Approval);
+    // A quarantine stalls the rollout too, but asks nothing more of a user.
+    let is_quarantined = status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason == Reason::Quarantined);
     match status.phase {
+        _ if message_if_true(status, conditions, "Stalled").is_some() && !is_quarantined => DisplayState::Attention,
+        Some(Phase::RolledBack) if needs_approval => DisplayState::Approval,
+        Some(Phase::RollingBack | Phase::RolledBack) => DisplayState::RolledBack,
         _ if ["Stalled", "Degraded"].iter().any(|kind| message_if_true(status, conditions, kind).is_some()) => {
             DisplayState::Attention
         }
-        Some(Phase::RollingBack | Phase::RolledBack | Phase::Failed) => DisplayState::Attention,
+        Some(Phase::Failed) => DisplayState::Attention,
         _ if needs_approval => DisplayState::Approval,
         Some(Phase::Holding) => DisplayState::Attention,
         Some(Phase::Progressing | Phase::Verifying) => DisplayState::Updating,
         Some(Phase::Paused) => DisplayState::Paused,
+        Some(Phase::Succeeded) if status.not_measured => DisplayState::NotMeasured,
         Some(Phase::Succeeded) => DisplayState::Updated,
         Some(Phase::Pending) | None => DisplayState::Pending,
     }

@@ -156,6 +156,24 @@ fn list_that_runs_out_of_time_uses_the_hub_status_until_the_next_refresh() {
 }
 
 #[test]
+fn rolled_back_rollout_needs_attention_unless_it_only_waits_in_quarantine() {
+    let hub = TestHub::new();
+    for (name, reason) in [("fixed-badly", "Invalid"), ("outage", "RetryRequired"), ("rejected", "Quarantined")] {
+        let stalled = json!({
+            "type": "Stalled", "status": "True", "reason": reason, "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z",
+        });
+        let mut status = json!(crds::ClusterScopeRolloutStatus::default());
+        status["phase"] = json!("RolledBack");
+        status["conditions"] = json!([stalled]);
+        status["waitingOn"] = json!({"reason": reason, "message": ""});
+        hub.apply(name, &spec(name, "m000"));
+        let object = hub.caches.hub.read().rollout(name).cloned().unwrap();
+        let view = types::RolloutView::of(&object, None, serde_json::from_value(status).unwrap(), &[]);
+        assert_eq!(view.state == DisplayState::Attention, reason != "Quarantined", "{reason}");
+    }
+}
+
+#[test]
 fn rule_08_page_changes_when_an_awaited_member_joins() {
     let mut hub = TestHub::new();
     hub.apply("checkout", &spec("checkout", "latecomer"));
@@ -169,7 +187,7 @@ fn rule_08_page_changes_when_an_awaited_member_joins() {
 fn matrix_follows_reports_labels_and_removed_members() {
     let mut hub = TestHub::new();
     let versions = |hub: &mut TestHub| -> Value {
-        let page = hub.page(PageKind::Matrix, "");
+        let page = hub.page(PageKind::Matrix, "group=label:region");
         let groups = page["items"][0]["groups"].as_array().unwrap().iter();
         groups.map(|group| (group["value"].as_str().unwrap(), group["versions"].clone())).collect()
     };
@@ -185,6 +203,37 @@ fn matrix_follows_reports_labels_and_removed_members() {
     assert_eq!(versions(&mut hub), json!({"eu": [["v1", 1]]}));
     hub.label("m000", &json!({"region": "us"}));
     assert_eq!(versions(&mut hub), json!({"us": [["v1", 1]]}));
+}
+
+#[test]
+fn matrix_of_a_small_fleet_has_one_column_per_cluster() {
+    let mut hub = TestHub::new();
+    hub.report("checkout", "m000", "app:v1", ReportOutcome::Healthy);
+    hub.report("checkout", "m001", "app:v2", ReportOutcome::Healthy);
+    let page = hub.page(PageKind::Matrix, "");
+    let groups = page["items"][0]["groups"].as_array().unwrap().iter();
+    let columns: Value = groups.map(|group| json!([group["value"], group["versions"][0][0]])).collect();
+    assert_eq!(columns, json!([["m000", "v1"], ["m001", "v2"]]));
+    for number in 0..60 {
+        hub.caches.hub.update(|hub| hub.add_member(&format!("added-{number}")));
+    }
+    assert_ne!(hub.page(PageKind::Matrix, "group=cluster")["group"], "cluster");
+}
+
+#[test]
+fn rollouts_are_filtered_by_a_namespace_that_the_user_sees() {
+    let mut hub = TestHub::new();
+    let mut billing = spec("billing", "m000");
+    billing["workload"]["namespace"] = json!("pay");
+    hub.apply("billing", &billing);
+    hub.apply("checkout", &spec("checkout", "m000"));
+    for kind in [PageKind::Rollouts, PageKind::Matrix] {
+        hub.visibility = Visibility::All;
+        assert_eq!(hub.names(kind.clone(), "namespace=pay"), "billing");
+        assert_eq!(hub.page(kind.clone(), "namespace=pay")["namespaces"], json!(["pay", "shop"]));
+        hub.visibility = Visibility::Only(Arc::new([("checkout".to_owned(), None)].into()));
+        assert_eq!(hub.page(kind, "")["namespaces"], json!(["shop"]));
+    }
 }
 
 #[test]

@@ -128,6 +128,19 @@ async fn failed_round_is_retained_long_term_and_survives_downsampling() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stages_that_are_measured_together_keep_their_own_rounds() {
+    let (replica, at) = (TestReplica::open().await, (clock::now() - MINUTE).as_millis());
+    finish_runs(&replica, "checkout", "u", 0, 1).await;
+    for stage in ["staging", "prod"] {
+        let round = MeasurementRound { at, stage: stage.to_owned(), ..MeasurementRound::default() };
+        replica.write(record_round("u", &round, &Samples::new(), &[sample(0, at)]).unwrap()).await;
+    }
+    let rounds = run_details(&replica.caches.mirror, &replica.store, "u", 1).await.unwrap().unwrap().rounds;
+    assert_eq!(rounds.iter().map(|round| round.stage.as_str()).collect::<Vec<_>>(), ["prod", "staging"]);
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn run_pages_list_each_run_once_newest_first() {
     let replica = TestReplica::open().await;
     for (from, to) in [(0, 1), (1, 2), (2, 4), (4, 5)] {

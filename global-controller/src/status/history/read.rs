@@ -303,10 +303,10 @@ async fn read_decisions(store: &Store, uid: &str, run: i64) -> Result<(Vec<Decis
 }
 
 /// Returns the rounds of a run: all of them while they are retained, otherwise one per minute. Long runs are
-/// downsampled, and their older rounds omit per-member values.
+/// downsampled, and their older rounds have the values of only the worst members.
 async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<MeasurementRound>, ReadError> {
     let partition = rounds_partition(uid, run);
-    let mut rounds: BTreeMap<i64, MeasurementRound> = BTreeMap::new();
+    let mut rounds: BTreeMap<(String, i64), MeasurementRound> = BTreeMap::new();
     for retention in [Retention::Short, Retention::Long] {
         let mut pager = JournalPager::new(store, JournalPartition { retention, name: &partition }, ROUND_PAGE_SIZE);
         let mut count = 0;
@@ -318,18 +318,19 @@ async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Measureme
                 count += 1;
                 if count > MAX_ROUNDS.1 {
                     for measured in round.metrics.values_mut() {
-                        measured.members.clear();
+                        measured.keep_worst_members();
                         measured.checks.truncate(1);
                     }
                 }
-                rounds.entry(round.at).or_insert(round);
+                rounds.entry((round.stage.clone(), round.at)).or_insert(round);
             }
         }
     }
     let stride = rounds.len().div_ceil(MAX_ROUNDS.1).max(1);
-    // Always include the last round and the latest failed rounds, which are what users are looking for.
+    // Always include the last round of each stage and the latest failed rounds, which are what users are looking for.
     let mut kept_times: BTreeSet<i64> =
         rounds.values().rev().filter(|round| round.has_failure()).take(MAX_ROUNDS.1).map(|round| round.at).collect();
+    kept_times.extend(rounds.keys().cloned().collect::<BTreeMap<_, _>>().into_values());
     // A Job has only a few rounds in each step, which the sampling could skip.
     let series = rounds.values().flat_map(|round| {
         let checks = round.metrics.iter().filter(|(_, measured)| !measured.checks.is_empty());
@@ -341,7 +342,9 @@ async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Measureme
         .into_values()
         .enumerate()
         .filter(|(index, round)| (last - index).is_multiple_of(stride) || kept_times.contains(&round.at));
-    Ok(sampled.map(|(_, round)| round).collect())
+    let mut sampled: Vec<_> = sampled.map(|(_, round)| round).collect();
+    sampled.sort_by_key(|round| round.at);
+    Ok(sampled)
 }
 
 fn history_gaps(page: &JournalPage) -> HistoryGaps {
