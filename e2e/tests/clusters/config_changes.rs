@@ -242,7 +242,9 @@ async fn rollback_waits_for_an_exposed_pod_that_may_not_restart(playground: &Pla
     pods.delete(&exposed).await.unwrap();
     let status = wait_for_run(playground, name, 2, Phase::RolledBack).await;
     assert!(status.healthy_summary.starts_with("0/2 (2 healthy at "), "{}", status.healthy_summary);
-    assert_eq!(snapshot(playground, CANARY, name).await.colors, ["red"; REPLICAS]);
+    // The agent can see the deletion before the Deployment's status does, so the replacement may not have started yet.
+    assert!(!pods.list().await.unwrap().iter().any(is_exposed));
+    pods.wait_for(REPLICAS, "restored", |pod| running_color(pod) == Some("red")).await;
     assert_eq!(snapshot(playground, WEST, name).await, west, "pods that never read the change keep running");
 }
 

@@ -104,6 +104,7 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
             "/api/v1/rollouts/{name}/history",
             "/api/v1/rollouts/{name}/payloads/{revision}",
             "/api/v1/rollouts/{name}/permissions",
+            "/api/v1/rollouts/{name}/runs/{run}/charts/{kind}",
             "/api/v1/clusters",
             "/api/v1/clusters/{cluster}",
             "/api/v1/clusters/{cluster}/changes",
@@ -293,7 +294,7 @@ pub async fn check_dashboard_and_operations_listeners(playground: &Playground) {
     let client = Client::new();
     let build_request = async |route: &Route<4>, caller: usize, url: &str| {
         let path = route.path.replace("{name}", "checkout").replace("{revision}", &revision);
-        let path = path.replace("{uid}", uid).replace("{run}", "1");
+        let path = path.replace("{uid}", uid).replace("{run}", "1").replace("{kind}", "measurements");
         let path = path.replace("{cluster}", super::NOISY);
         let token = &tokens[caller];
         let body = route.body.as_ref().map(|body| body.to_string().replace("{token}", token));
