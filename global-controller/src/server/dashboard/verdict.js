@@ -37,7 +37,7 @@ function advise(view, version, finding) {
   const status = { subject: waitingTitle(waitingOn), sentence: withLocalTimes(waitingOn?.message ?? degraded ?? "") };
   switch (state) {
     case "attention":
-      // The trouble may be with some clusters only, while the run itself is in an ordinary wait.
+      // Some clusters may be degraded while the run itself is in an ordinary wait.
       if (degraded && !waitingOn?.nextSteps) return { sentence: withLocalTimes(degraded) };
       return { ...status, actions: ["Approve", "Resume", "Retry"] };
     case "atRisk":
