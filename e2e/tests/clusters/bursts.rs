@@ -28,7 +28,6 @@ fn checkout(soak_seconds: u32) -> String {
 
 /// Has its own fleet, because it would keep a shared one for nine minutes.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make test-long"]
 async fn rule_92_cluster_with_a_burst_is_rolled_back_and_updated_again_by_the_next_leader() {
     let dir = TestDir::new("burst").unwrap();
     let options = Options::new(dir.path().join("playground"), 3, 3).named(&[EAST, WEST, MARS]).with_prometheus();

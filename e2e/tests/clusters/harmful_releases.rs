@@ -143,6 +143,28 @@ fn rule_92_canary_that_took_down_the_fleet_returns_only_after_a_retry() {
     });
 }
 
+#[test]
+#[ignore = "make test-long"]
+fn rule_90_release_that_fails_its_one_request_per_minute_is_rolled_back() {
+    RELEASES.run(async |playground| {
+        let service = Service { playground, name: "rare" };
+        let rare = Rule { rps: Some(1.0 / 60.0), ..Rule::NONE };
+        service.set_traffic(ALL_MEMBERS, None, rare);
+        service.set_traffic(ALL_MEMBERS, Some("v2"), Rule { rps: rare.rps, ..OUTAGE });
+        service.deploy(|_| ()).await;
+        for member in MEMBERS {
+            service.wait_for_series(&format!("sum(increase({}[10m])) > 1", service.select_requests(member)), 4).await;
+        }
+
+        let steps = json!([{"setWeight": 10, "pods": 1, "pause": "5m"}, {"setWeight": 10, "pause": "5m"}]);
+        service.release("v2", &MEMBERS, steps).await;
+        let ended = service.wait_for_phase(Phase::RolledBack, 10).await;
+        assert_eq!(ended.quarantined_revisions.len(), 1, "{ended:#?}");
+        service.assert_tags(["v1"; 3]).await;
+        assert_eq!(service.count_changes().await[1..], [0, 0]);
+    });
+}
+
 /// All requests on all members fail while the canary pod exists.
 async fn take_down_fleet(service: &Service<'_>) {
     service.set_traffic(ALL_MEMBERS, None, OUTAGE_DURING_RELEASE);

@@ -140,6 +140,7 @@ fn as_ingress() -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn rule_26_readme_example_works_with_a_prometheus_in_each_member() {
     let dir = TestDir::new("own-monitoring").unwrap();
     let start_local = async |member: &str| {

@@ -28,6 +28,15 @@ impl<'a> Service<'a> {
 
     /// Like [`Self::create`], with a change to the pod template.
     pub async fn create_edited(playground: &'a Playground, name: &'static str, edit: fn(&mut Value)) -> Self {
+        let service = Self { playground, name };
+        service.deploy(edit).await;
+        service.wait_for_baseline().await;
+        service
+    }
+
+    /// Creates the Deployment on the real members, and waits until it is ready.
+    pub async fn deploy(&self, edit: fn(&mut Value)) {
+        let Self { playground, name } = *self;
         let mut deployment = pods::workload("Deployment", name, "v1", json!({"replicas": 3}));
         let template = &mut deployment["spec"]["template"];
         template["spec"]["containers"][0]["image"] = json!(samples::image(name, "v1"));
@@ -35,9 +44,7 @@ impl<'a> Service<'a> {
         for member in MEMBERS {
             pods::apply_objects(playground, member, std::slice::from_ref(&deployment)).await;
         }
-        let service = Self { playground, name };
-        service.wait_for_baseline().await;
-        service
+        wait_for_rolled_out(playground, None, self.workload()).await;
     }
 
     /// Waits until every real member has served about ten seconds of traffic.

@@ -65,15 +65,14 @@ impl SharedMirror {
     }
 
     /// Wakes the streams of the members of a rollout whose run may have succeeded, which makes their updates final.
+    /// A success always notifies the rollout's dependents. `notifications` must be sorted.
     fn wake_for_final_updates(&self, mirror: &Mirror, notifications: &[Notification]) {
-        if !notifications.iter().any(|one| matches!(one, Notification::Dependency { .. })) {
-            return;
-        }
-        self.streams.wake(&self.hub_member);
         for notification in notifications {
-            if let Notification::Rollout { uid } = notification
-                && let Some(stored) = mirror.rollout(uid)
-            {
+            let Notification::Rollout { uid } = notification else { continue };
+            let Some(stored) = mirror.rollout(uid) else { continue };
+            let dependency = Notification::Dependency { name: stored.state.header.name.to_string() };
+            if notifications.binary_search(&dependency).is_ok() {
+                self.streams.wake(&self.hub_member);
                 stored.state.members.keys().for_each(|member| self.streams.wake(member.as_str()));
             }
         }
