@@ -7,7 +7,9 @@ pub(super) mod preserve;
 
 use crds::config_changes::RESTART_ANNOTATION;
 use crds::{Hook, HookDeletePolicy, Intent, Manifest, ObjectRef, Substitution, short_sha256};
-use field_ownership::{FieldSet, entry_string, managed_entries};
+use field_ownership::handover::{HELM, KUBECTL};
+use field_ownership::path::FieldPath;
+use field_ownership::{FieldSet, entry_string, managed_entries, owner_of};
 use serde_json::Value;
 
 use super::errors::Rejection;
@@ -193,26 +195,41 @@ impl DesiredObject {
     /// server stored for it.
     pub fn is_in_sync(&self, entry: Option<&InventoryEntry>, live: Option<&LiveObject>, manager: &str) -> bool {
         let Some(live) = live else { return false };
-        let fields_match = self.fields.is_some() && self.compare(live, manager).fields_match;
+        let fields_match = self.fields.is_some() && self.compare(live, None, manager).fields_match;
         let matches_last_apply = |entry: &InventoryEntry| {
             entry.uid.as_deref() == Some(live.uid.as_str())
                 && entry.manifest_hash.as_ref() == Some(&self.manifest_hash)
-                && entry.fields_hash == Some(self.compare(live, manager).fields_hash)
+                && entry.fields_hash == Some(self.compare(live, entry.removed.as_ref(), manager).fields_hash)
         };
         self.object.is_secret() || fields_match || entry.is_some_and(matches_last_apply)
     }
 
-    /// Compares the live object with this state, or returns the result that the object has cached.
-    pub(crate) fn compare(&self, live: &LiveObject, manager: &str) -> Comparison {
+    /// Compares the live object with this state, or returns the result that the object has cached. `removed` holds the
+    /// fields that the last apply has removed.
+    pub(crate) fn compare(
+        &self,
+        live: &LiveObject,
+        removed: Option<&PackedJson<FieldSet>>,
+        manager: &str,
+    ) -> Comparison {
+        let removed = if self.fields.is_none() { removed } else { None };
         // A snapshot can have the same manifest as the payload, but is compared by its fields.
         let desired = (self.manifest_hash.clone(), self.fields.as_ref().map(|(set, _)| short_sha256(&set.json())));
         let compute = || {
             let live = live.value.unpack();
             let fields_match = self.unpack_fields().is_some_and(|(set, values)| set.project(&live) == values);
-            Comparison { desired: desired.clone(), fields_hash: self.fields_hash(&live, manager), fields_match }
+            Comparison {
+                desired: desired.clone(),
+                fields_hash: self.fields_hash(&live, manager),
+                fields_match,
+                removed: removed.cloned(),
+                restored_fields: removed
+                    .map(|set| find_restored_fields(&set.unpack(), &live, manager))
+                    .unwrap_or_default(),
+            }
         };
         let cached = live.comparison.get_or_init(compute);
-        if cached.desired == desired { cached.clone() } else { compute() }
+        if cached.desired == desired && cached.removed.as_ref() == removed { cached.clone() } else { compute() }
     }
 
     /// Hashes the live values of the fields that the rollout set or restored, for drift detection.
@@ -227,6 +244,15 @@ impl DesiredObject {
         set.remove(&["metadata", "annotations", "deprecated.daemonset.template.generation"]);
         hash(&set.project(live))
     }
+}
+
+/// Returns the `removed` fields that kubectl or Helm has set. A controller may set such a field, as cert-manager does with a
+/// `caBundle` that is no longer in the manifest.
+fn find_restored_fields(removed: &FieldSet, live: &Value, manager: &str) -> Vec<FieldPath> {
+    let is_by_hand = |owner: &str| owner.starts_with(KUBECTL) || owner == HELM;
+    let mut paths = removed.paths();
+    paths.retain(|path| path.find(live).is_some() && owner_of(live, path, manager).is_some_and(is_by_hand));
+    paths
 }
 
 /// Autoscalers write to the `scale` subresource. So does `kubectl scale`, which is a manual change like any other.

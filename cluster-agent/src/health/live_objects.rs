@@ -3,6 +3,8 @@
 use std::sync::OnceLock;
 
 use crds::{CanaryPods, ObjectRef, WorkloadSummary};
+use field_ownership::FieldSet;
+use field_ownership::path::FieldPath;
 use field_ownership::pod_canary::{has_borrowed_fields, without_canary};
 use serde_json::Value;
 
@@ -48,6 +50,10 @@ pub struct Comparison {
     pub fields_hash: String,
     /// True if the desired state consists of individual fields, and they have their values.
     pub fields_match: bool,
+    /// The fields that the last apply has removed.
+    pub removed: Option<PackedJson<FieldSet>>,
+    /// The removed fields that kubectl or Helm has set since.
+    pub restored_fields: Vec<FieldPath>,
 }
 
 impl LiveObject {

@@ -1,6 +1,5 @@
 //! Recognizes objects that someone has returned to their snapshot (rule 22). No I/O.
 
-use field_ownership::path::FieldPath;
 use serde_json::Value;
 
 use super::ManifestDiff;
@@ -36,9 +35,9 @@ impl ManifestDiff<'_> {
         let updated = predicted.or_else(|| target.patch(&self.live_objects.value(&target.object)?));
         let is_changed = updated.is_some_and(|updated| self.is_as_saved(target, &updated, part) == Some(false));
         // A dry run keeps the fields that someone else has restored.
-        let is_in_part = |path: &FieldPath| part == WHOLE || path.to_string().starts_with(".spec.template.");
+        let names: Vec<&str> = part.split('/').skip(1).collect();
         self.is_live_as_saved(target, part) == Some(true)
-            && (is_changed || self.list_restored_fields(target).iter().any(is_in_part))
+            && (is_changed || self.list_restored_fields(target).iter().any(|path| path.starts_with(&names)))
     }
 
     fn is_live_as_saved(&self, target: &DesiredObject, part: &str) -> Option<bool> {

@@ -280,17 +280,20 @@ impl Applier {
         let with_canary = has_borrowed_fields(&stored).then(|| stored.clone());
         let applied = without_canary(stored);
         let own_fields = FieldSet::applied_by(&ctx.manager, &applied).unwrap_or_default();
+        // A rollback must also remove the fields that only a recreated object has.
+        let mut altered =
+            before.as_ref().map_or_else(|| own_fields.clone(), |before| FieldSet::difference(before, &applied));
         let entry = ctx.stored.state.entry(object);
         let last_apply = entry.filter(|entry| entry.manifest_hash.as_ref() == Some(&target.manifest_hash));
-        let removed = match target.fields {
-            None => collect_removed_fields(last_apply.and_then(|one| one.removed.as_ref()), before.as_ref(), &applied),
-            Some(_) => None,
+        let removed = if target.fields.is_none() {
+            let earlier = last_apply.and_then(|entry| entry.removed.as_ref());
+            let changed = before.as_ref().map(|before| altered.changed_paths(before, &applied)).unwrap_or_default();
+            collect_removed_fields(earlier, &changed, &applied, &target.replicas)
+        } else {
+            None
         };
         let kept_replicas = ctx.stored.state.replaced_replicas.remove(&object.to_string());
         if !ctx.desired.is_rollback {
-            // A rollback must also remove the fields that only a recreated object has.
-            let mut altered =
-                before.as_ref().map_or_else(|| own_fields.clone(), |before| FieldSet::difference(before, &applied));
             if kept_replicas.is_some() {
                 altered.remove(&target.replicas.names());
             }
@@ -305,7 +308,7 @@ impl Applier {
         let is_new = ctx.live_objects.get(object).is_none() && is_creator(&ctx.manager, &applied);
         // The entry is recorded even if the assessment fails.
         let written = LiveObject::new(applied, Readiness::Unchecked);
-        let record = InventoryEntry { removed, ..inventory_entry(ctx, target, &written, is_new) };
+        let record = inventory_entry(ctx, target, &written, removed, is_new);
         ctx.stored.state.upsert_entry(record);
         let stored = with_canary.unwrap_or_else(|| written.value.unpack());
         let LiveObject { readiness, is_partial, has_borrowed_fields, canary, .. } =
@@ -448,6 +451,7 @@ fn inventory_entry(
     ctx: &SyncContext<'_>,
     target: &DesiredObject,
     applied: &LiveObject,
+    removed: Option<PackedJson<FieldSet>>,
     is_new: bool,
 ) -> InventoryEntry {
     let object = &target.object;
@@ -459,8 +463,8 @@ fn inventory_entry(
         uid: Some(applied.uid.clone()),
         created: is_new || previous.is_some_and(|existing| existing.created),
         manifest_hash: Some(target.manifest_hash.clone()),
-        fields_hash: Some(target.compare(applied, manager).fields_hash),
-        removed: None,
+        fields_hash: Some(target.compare(applied, removed.as_ref(), manager).fields_hash),
+        removed,
     }
 }
 

@@ -88,6 +88,12 @@ impl FieldPath {
         Self(self.0.iter().chain([step]).cloned().collect())
     }
 
+    /// Returns true if this is the path with these field names, or a path below it.
+    pub fn starts_with(&self, names: &[&str]) -> bool {
+        let mut steps = self.0.iter();
+        names.iter().all(|name| matches!(steps.next(), Some(PathStep::Field(field)) if field == name))
+    }
+
     /// Returns the value at this path.
     pub fn find<'a>(&self, object: &'a Value) -> Option<&'a Value> {
         self.0.iter().try_fold(object, |value, step| step.find(value))
