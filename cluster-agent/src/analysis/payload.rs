@@ -19,6 +19,7 @@ use crate::apply::manifests::permissions::PermissionCheck;
 use crate::apply::pod_canary::support::{find_live_autoscaler, find_obstacle};
 use crate::apply::policy::Policy;
 use crate::cluster;
+use crate::cluster::autoscalers::AutoscalerCache;
 use crate::cluster::discovery::DiscoveryCache;
 use crate::cluster::gitops::{FieldsToSet, GitOpsOwner};
 use crate::cluster::objects;
@@ -74,8 +75,9 @@ async fn check_workloads(
     let PermissionCheck { client, kinds, .. } = *check;
     let mut obstacles = Vec::new();
     let mut doubt = None;
+    let mut autoscalers = AutoscalerCache::default();
     for (object, outline) in workloads {
-        if let Some(obstacle) = find_live_autoscaler(client, &object).await? {
+        if let Some(obstacle) = find_live_autoscaler(client, &mut autoscalers, &object).await? {
             obstacles.push((object.clone(), format!("{object} {obstacle}")));
         }
         if !object.is_argo_rollout() {
@@ -195,6 +197,7 @@ async fn predict_holds(
     if workload.desired == 0 || !is_supported_kind(object) {
         return Ok((conflict, None));
     }
-    let obstacle = find_obstacle(client, object, &without_canary(live), Some(fields)).await?;
+    let mut autoscalers = AutoscalerCache::default();
+    let obstacle = find_obstacle(client, &mut autoscalers, object, &without_canary(live), Some(fields)).await?;
     Ok((conflict, obstacle.map(|obstacle| format!("{object} {obstacle}"))))
 }

@@ -13,10 +13,11 @@ use crate::apply::desired::DesiredObject;
 use crate::apply::errors::Error;
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::assignment::{MAX_MESSAGE_CHARS, truncate_message};
+use crate::cluster::autoscalers::AutoscalerCache;
 use crate::cluster::discovery::Kind;
 use crate::cluster::gitops::FieldsToSet;
 use crate::cluster::workload::Workload;
-use crate::cluster::{autoscalers, claims, objects, watch_scopes};
+use crate::cluster::{claims, objects, watch_scopes};
 use crate::health::readiness::items_at;
 
 impl Applier {
@@ -30,7 +31,9 @@ impl Applier {
         let live = objects::read(&self.client, object, &Kind::of_workload(target.kind)).await?.unwrap_or_default();
         let paths = Workload::from_json(&live).map(|live| live.paths_of(&target.images)).unwrap_or_default();
         let images = FieldsToSet { object: ("apps", &object.kind, &object.name), paths: &paths, manager };
-        let obstacle = find_obstacle(&self.client, object, &without_canary(live), Some(images)).await?;
+        let mut autoscalers = AutoscalerCache::default();
+        let obstacle =
+            find_obstacle(&self.client, &mut autoscalers, object, &without_canary(live), Some(images)).await?;
         Ok(obstacle.map(|obstacle| refuse(object, &obstacle)).unwrap_or_default())
     }
 
@@ -40,6 +43,7 @@ impl Applier {
         ctx: &SyncContext<'_>,
     ) -> Result<Option<PodCanarySupport>, Error> {
         let mut workloads = Vec::new();
+        let mut autoscalers = AutoscalerCache::default();
         for target in &ctx.desired.objects {
             let object = &target.object;
             let is_relevant = target.is_field_patch || object.serves_requests() || object.deploys_other_objects();
@@ -59,7 +63,7 @@ impl Applier {
             } else if let Some(autoscaler) = ctx.find_desired_autoscaler(object) {
                 Some(Obstacle::Autoscaler(autoscaler.to_string()))
             } else {
-                find_obstacle(&self.client, object, &next, None).await?
+                find_obstacle(&self.client, &mut autoscalers, object, &next, None).await?
             };
             if let Some(obstacle) = obstacle {
                 return Ok(Some(refuse(object, &obstacle)));
@@ -76,6 +80,7 @@ impl Applier {
 /// Checks a workload whose update replaces pods. `images` are the changed fields, or `None` if the payload is its manifest.
 pub(crate) async fn find_obstacle(
     client: &Client,
+    autoscalers: &mut AutoscalerCache,
     object: &ObjectRef,
     next: &Value,
     images: Option<FieldsToSet<'_>>,
@@ -83,7 +88,7 @@ pub(crate) async fn find_obstacle(
     if let Err(obstacle) = check_workload(object, next) {
         return Ok(Some(obstacle));
     }
-    if let Some(obstacle) = find_live_autoscaler(client, object).await? {
+    if let Some(obstacle) = find_live_autoscaler(client, autoscalers, object).await? {
         return Ok(Some(obstacle));
     }
     for volume in items_at(next, "/spec/template/spec/volumes") {
@@ -103,11 +108,15 @@ pub(crate) async fn find_obstacle(
 }
 
 /// Returns the obstacle if `object` is a `StatefulSet` that an autoscaler in the cluster targets.
-pub(crate) async fn find_live_autoscaler(client: &Client, object: &ObjectRef) -> Result<Option<Obstacle>, Error> {
+pub(crate) async fn find_live_autoscaler(
+    client: &Client,
+    autoscalers: &mut AutoscalerCache,
+    object: &ObjectRef,
+) -> Result<Option<Obstacle>, Error> {
     if !is_stateful_set(object) {
         return Ok(None);
     }
-    match autoscalers::find(client, object).await {
+    match autoscalers.find(client, object).await {
         // Every observation asks, so a missing permission must not stop the rollouts without a canary.
         Err(error) if !error.is_overload() => Ok(Some(Obstacle::UnknownAutoscalers(error.to_string()))),
         found => Ok(found?.map(Obstacle::Autoscaler)),
