@@ -20,6 +20,8 @@ pub const AGENT_MANAGER: &str = "cluster-agent";
 pub const WORKLOAD_MANAGER_PREFIX: &str = "rollout.example.com:";
 /// The maximum length of a rollout or member name, in bytes. Both are used in label values, file names and keys.
 pub const MAX_NAME_BYTES: usize = 63;
+/// The maximum length of a label key, in bytes: a DNS subdomain, a slash and a name.
+pub const MAX_LABEL_KEY_BYTES: usize = 317;
 
 /// Returns true if the text is a DNS label of at most [`MAX_NAME_BYTES`], as required for rollout and member names.
 pub fn is_dns_label(text: &str) -> bool {

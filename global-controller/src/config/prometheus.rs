@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crds::{MAX_NAME_BYTES, QueryLanguage, is_dns_label};
+use crds::{MAX_LABEL_KEY_BYTES, MAX_NAME_BYTES, QueryLanguage, is_dns_label};
 use prometheus_query::Address;
 use reqwest::Url;
 use rollout_core::SourceLabels;
@@ -224,7 +224,8 @@ fn check_labels(
 }
 
 fn is_label_key(text: &str) -> bool {
-    (1..=317).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_./-".contains(&byte))
+    (1..=MAX_LABEL_KEY_BYTES).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_./-".contains(&byte))
 }
 
 /// Validates a URL that browsers receive. A query string is refused because it may hold a token.

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use crds::{ClusterScopeRolloutSpec, OnNewRevision, RolloutStrategySpec, WaveOrder};
+use crds::{ClusterScopeRolloutSpec, MAX_LABEL_KEY_BYTES, OnNewRevision, RolloutStrategySpec, WaveOrder};
 
 use super::checks::check_placement;
 use super::pipeline::{StrategySource, check_pipeline};
@@ -18,8 +18,6 @@ use crate::model::{
 
 /// The maximum progress deadline: one day.
 const MAX_DEADLINE_SECONDS: i64 = 86_400;
-/// The maximum length of a label key, in bytes: a DNS subdomain, a slash and a name.
-const MAX_LABEL_KEY_BYTES: usize = 317;
 /// The path of an inline strategy, with which the paths in all problems of a strategy start.
 const INLINE_PATH: &str = "spec.rolloutStrategy";
 
