@@ -6,8 +6,8 @@ use serde_json::json;
 
 use crate::common::pods::{PodView, Pods, TEMPORARY, apply_objects, delete_workloads, workload};
 use crate::common::{
-    EAST, WEST, assert_contains_all, assert_fails, assets, kubectl_on, label_member, shared, status, wait_for_reason,
-    wait_for_run,
+    EAST, WEST, assert_contains_all, assert_fails, assets, assignment, eventually, kubectl_on, label_member, shared,
+    status, wait_for_reason, wait_for_run,
 };
 
 /// Writes a kubeconfig with the contexts of all members, and returns its path.
@@ -107,6 +107,58 @@ fn rule_94_adopted_workload_without_metrics_staging_or_a_canary_can_be_released(
         let image =
             kubectl_on(playground, WEST, &["get", "-n=shop", "deployment/redis", "-o=jsonpath={..image}"]).await;
         assert_eq!(image.trim(), "registry.example.com/app:v2");
+        delete_workloads(playground).await;
+        label_member(playground, EAST, "env=prod").await;
+    });
+}
+
+/// Scales the Deployment `search` as a `HorizontalPodAutoscaler` does. The test clusters do not run its controller.
+async fn autoscale(playground: &Playground, replicas: i32) {
+    let patch = json!({"spec": {"replicas": replicas}});
+    let flags = "--subresource=scale --field-manager=kube-controller-manager --type=merge";
+    let command = format!("patch -n shop deployment/search {flags} -p {patch}");
+    kubectl_on(playground, WEST, &command.split_whitespace().collect::<Vec<_>>()).await;
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn rule_94_adopted_workload_keeps_the_replica_count_of_its_autoscaler() {
+    shared::TWO.run(async |playground| {
+        let plugin = playground.plugin();
+        apply_objects(playground, WEST, &[workload("Deployment", "search", "v1", json!({"replicas": 1}))]).await;
+        autoscale(playground, 2).await;
+        let pods = Pods::of_workload(playground, WEST, "search").await;
+        pods.wait_for(2, "ready", PodView::is_ready).await;
+        let before = pods.list_uids().await;
+        label_member(playground, EAST, "env=staging").await;
+        label_member(playground, WEST, "env=prod").await;
+
+        let directory = playground.dir().join("adopted-search").display().to_string();
+        let command = format!(
+            "adopt search -n shop --stages env=staging,prod --steps 100:1s:pods=1 --no-analysis \
+             --output-dir {directory} --member-kubeconfig {}",
+            merge_kubeconfigs(playground).await
+        );
+        plugin.ok(&command.split_whitespace().collect::<Vec<_>>()).await.unwrap();
+        playground.kubectl().ok(&["apply", "-f", &directory]).await.unwrap();
+        wait_for_run(playground, "search", 1, Phase::Succeeded).await;
+        assert_eq!(pods.list_uids().await, before);
+
+        autoscale(playground, 3).await;
+        let report = eventually("the agent to report three ready pods", || async {
+            let report = assignment(playground, WEST, "search").await?.status.unwrap_or_default();
+            let is_scaled = report.workload.as_ref().is_some_and(|workload| workload.ready == 3);
+            Ok(if is_scaled { Ok(report) } else { Err(report.message) })
+        })
+        .await;
+        assert!(!report.is_drifted(), "{}", report.message);
+        assert!(pods.list_uids().await.is_superset(&before));
+
+        plugin.ok(&["set", "image", "search", "app=registry.example.com/app:v2"]).await.unwrap();
+        wait_for_run(playground, "search", 2, Phase::Succeeded).await;
+        pods.wait_for(3, "updated", |pod| pod.tag == "v2" && pod.is_ready()).await;
+        let get = ["get", "-n=shop", "deployment/search", "-o=jsonpath={.spec.replicas}"];
+        assert_eq!(kubectl_on(playground, WEST, &get).await.trim(), "3");
         delete_workloads(playground).await;
         label_member(playground, EAST, "env=prod").await;
     });
