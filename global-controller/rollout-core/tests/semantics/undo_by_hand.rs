@@ -100,6 +100,39 @@ fn rule_22_fix_supersedes_an_undone_run() {
 }
 
 #[test]
+fn rule_22_undo_does_not_start_a_queued_revision() {
+    let mut sim = started(CLUSTER_STEPS);
+    sim.edit(|spec| (spec.queue, spec.image) = (true, Some("v3".to_owned())));
+    sim.settle();
+    sim.undo_by_hand("m01");
+    sim.run_for(5000);
+    assert_pods(&sim, "ManualUndo", "v1 v1");
+
+    sim.submit_action(ActionKind::Abort);
+    sim.run_for(100);
+    sim.edit(|spec| spec.image = Some("v4".to_owned()));
+    sim.run_to_completion();
+    assert_pods(&sim, "done", "v4 v4");
+}
+
+#[test]
+fn rule_22_one_resume_covers_more_undone_members_than_a_batch() {
+    let spec = Spec::selecting("[{setWeight: 100, pause: 600}]");
+    let mut sim = Simulation::with_fleet(2 * rollout_core::MIN_BATCH_SIZE + 1, spec);
+    sim.settle();
+    sim.run_for(100);
+    for member in sim.agents.keys().cloned().collect::<Vec<_>>() {
+        sim.undo_by_hand(&member);
+    }
+    sim.settle();
+    assert_eq!(sim.reason(), "ManualUndo");
+    sim.submit_action(ActionKind::Resume);
+    sim.settle();
+    sim.run_for(100);
+    assert_eq!(sim.reason(), "Pause");
+}
+
+#[test]
 fn rule_22_update_is_final_once_its_run_has_succeeded() {
     let is_final = |sim: &Simulation, member: &str| {
         Delivery { assignment: &sim.assignments[member].spec, report: None, state: &sim.state }.is_final()

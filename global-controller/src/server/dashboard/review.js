@@ -20,6 +20,8 @@ import { runLink } from "./run.js";
 
 const MAX_EVENTS = 10;
 const MAX_MEMBERS = 5;
+// The evidence is that of the revision's first run, and of this many latest runs.
+const MAX_RUNS = 10;
 // The objects beyond this number are collapsed.
 const MAX_EXPANDED = 5;
 const LINE_CLASSES = { "+": "added", "-": "removed" };
@@ -30,7 +32,13 @@ export function showReview(data) {
   byId("action-dialog").classList.toggle("wide", Boolean(data));
   if (!data) return byId("review").replaceChildren();
   const { name, uid, run, firstRun, stage, revision } = data;
-  const runs = [...new Set([firstRun, run])].map((number) => `runs/${encodeURIComponent(uid)}/${number}`);
+  // Each edit of the strategy starts a run. In a pipeline, the runs between them can be those of other revisions.
+  const latest = Array.from({ length: Math.min(run - firstRun, MAX_RUNS) }, (_, age) => run - age).reverse();
+  const runs = [firstRun, ...latest].map((number) => `runs/${encodeURIComponent(uid)}/${number}`);
+  const showEvidence = (all) => {
+    const details = all.filter((one) => one.revision === revision);
+    return [...measurements(details, data), eventList(details)];
+  };
   byId("review").replaceChildren(
     group(
       "p",
@@ -39,7 +47,7 @@ export function showReview(data) {
       " · ",
       link(runLink(uid, run), "", "timeline and charts"),
     ),
-    section("Evidence so far", runs, (details) => [...measurements(details, data), eventList(details)]),
+    section("Evidence so far", runs, showEvidence),
     section(
       stage ? `Changes in ${stage}` : "Changes",
       [`rollouts/${encodeURIComponent(name)}/runs/${run}/diff`],

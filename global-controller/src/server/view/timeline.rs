@@ -25,7 +25,8 @@ pub(crate) fn build_run_page(details: &RunDetails) -> Value {
     page["isFinal"] = json!(ended_at.is_some() && !is_in_window);
     page["isRolledBack"] = json!(matches!(run.outcome, Some(RunOutcome::RolledBack | RunOutcome::Aborted)));
     page["timeline"] = build_timeline(decisions, ended_at);
-    page["review"] = list_review_events(decisions, &run.revision.with_version(&run.info.version));
+    let has_successor = run.outcome == Some(RunOutcome::Superseded);
+    page["review"] = list_review_events(decisions, &run.revision.with_version(&run.info.version), has_successor);
     page["rounds"] = judge_rounds(&details.rounds);
     page
 }
@@ -70,8 +71,8 @@ fn hold_of(decision: &DecisionRecord) -> Option<Reason> {
     Some(Reason::from(decision.hold_reason.as_str()))
 }
 
-/// Lists the passes, the approvals and the warnings, except those of a gate that passed in the end.
-fn list_review_events(decisions: &[DecisionRecord], revision_name: &str) -> Value {
+/// Lists the passes, the approvals and the warnings, except those of a gate that passed in the end or that a successor repeats.
+fn list_review_events(decisions: &[DecisionRecord], revision_name: &str, has_successor: bool) -> Value {
     let events: Vec<_> = decisions.iter().flat_map(|one| one.events.iter().map(move |event| (one.at, event))).collect();
     let last_pass = events.iter().rposition(|(_, event)| event.reason == "GatePassed");
     // An Event starts with its revision while other runs are in progress.
@@ -79,7 +80,7 @@ fn list_review_events(decisions: &[DecisionRecord], revision_name: &str) -> Valu
     let mut listed = Vec::new();
     for (index, (at, event)) in events.into_iter().enumerate() {
         let is_warning = event.kind == "Warning";
-        let is_resolved = is_gate_wait(event) && last_pass.is_some_and(|pass| index < pass);
+        let is_resolved = is_gate_wait(event) && (has_successor || last_pass.is_some_and(|pass| index < pass));
         if (is_warning && !is_resolved) || EVIDENCE_EVENTS.contains(&event.reason.as_str()) {
             let message = event.message.strip_prefix(&prefix).unwrap_or(&event.message);
             listed.push(json!({"at": at, "isWarning": is_warning, "message": message}));
@@ -178,9 +179,12 @@ mod tests {
             ("Normal", "GatePassed"),
             ("Warning", "GateInconclusive"),
         ]);
-        let events = list_review_events(&decisions, "v2 (ccaf0e5)");
-        let messages: Value = events.as_array().unwrap().iter().map(|event| event["message"].clone()).collect();
-        assert_eq!(messages, json!(["MemberUnhealthy", "GatePassed", "GateInconclusive"]));
+        let list_messages = |has_successor| -> Value {
+            let events = list_review_events(&decisions, "v2 (ccaf0e5)", has_successor);
+            events.as_array().unwrap().iter().map(|event| event["message"].clone()).collect()
+        };
+        assert_eq!(list_messages(false), json!(["MemberUnhealthy", "GatePassed", "GateInconclusive"]));
+        assert_eq!(list_messages(true), json!(["MemberUnhealthy", "GatePassed"]));
     }
 
     #[test]

@@ -54,7 +54,8 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
         }
     };
     draft.emit_event(EventKind::Normal, "Resumed", &format!("{subject} resumed {}. {effect}", format_author(action)));
-    Ok(ActionProgress::Applied(effect))
+    // Undone members beyond this batch keep the hold, so the next decision continues the action.
+    Ok(if draft.has_more { ActionProgress::Pending } else { ActionProgress::Applied(effect) })
 }
 
 /// Ends the holds of all revisions, and allows their images in later revisions too.
