@@ -38,12 +38,16 @@ pub struct ImageUsage {
     pub possible: ClusterNames,
 }
 
-/// A workload on the clusters where it has the same images and health.
+/// A workload on the clusters where it has the same images, version and health.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WorkloadTotals {
     /// The workload, with the pods of all these clusters.
     #[serde(flatten)]
     pub workload: WorkloadSummary,
+    /// The version of the manifests or fields, which tells apart revisions with the same images. Unset if it is unknown, or
+    /// if the rollout sets only images.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
     /// The clusters.
     pub clusters: ClusterNames,
 }

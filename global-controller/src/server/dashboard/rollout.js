@@ -220,7 +220,7 @@ function workloadLines({ rollout, workloads, workloadsTruncated }) {
 }
 
 function workloadRow(workload) {
-  const { name, images, ready, desired, clusters } = workload;
+  const { name, version, images, ready, desired, clusters } = workload;
   const { tone, text } = healthOf(workload);
   return group(
     "div",
@@ -233,7 +233,7 @@ function workloadRow(workload) {
       element("span", `state tone-${tone}`, text),
       desired > 0 ? ` · ${ready} of ${plural(desired, "pod")} ready` : "",
     ),
-    element("p", "message", clusterNames(clusters)),
+    element("p", "message", version ? `${version} · ${clusterNames(clusters)}` : clusterNames(clusters)),
   );
 }
 

@@ -12,6 +12,7 @@ use crds::{
 use rollout_core::{ClusterContent, MemberName, MemberPhase, Reachability};
 
 use super::membership::members_of;
+use super::placement::manifests_version;
 use super::query::Search;
 use crate::cache::Snapshot;
 
@@ -29,8 +30,8 @@ type Payloads<'a> = BTreeMap<&'a Revision, (&'a Payload, BTreeSet<String>)>;
 #[derive(Default)]
 pub(super) struct RolloutImages {
     images: BTreeMap<String, ImageUsage>,
-    /// By the workload without its pod counts.
-    workloads: BTreeMap<WorkloadSummary, WorkloadTotals>,
+    /// By the workload without its pod counts, and the version.
+    workloads: BTreeMap<(WorkloadSummary, Option<String>), WorkloadTotals>,
     /// Whether some workloads are not listed.
     pub workloads_truncated: bool,
     /// The first reason that the members may run other images.
@@ -184,16 +185,20 @@ impl RolloutImages {
         });
         let info = snapshot.inputs.members.get(member);
         let is_current = info.is_some_and(|info| info.reachable == Reachability::Reachable && info.problem.is_none());
+        let version = manifests_version(snapshot, member);
         for workload in target.iter().chain(&observed.workloads) {
             let healthy = workload.healthy.filter(|_| is_current);
-            let key = WorkloadSummary { ready: 0, desired: 0, healthy, ..workload.clone() };
+            let key = (WorkloadSummary { ready: 0, desired: 0, healthy, ..workload.clone() }, version.clone());
             if self.workloads.len() >= MAX_WORKLOADS && !self.workloads.contains_key(&key) {
                 self.workloads_truncated = true;
                 continue;
             }
             let entry = self.workloads.entry(key);
-            let totals = entry
-                .or_insert_with_key(|key| WorkloadTotals { workload: key.clone(), clusters: ClusterNames::default() });
+            let totals = entry.or_insert_with_key(|(workload, version)| WorkloadTotals {
+                workload: workload.clone(),
+                version: version.clone(),
+                clusters: ClusterNames::default(),
+            });
             totals.workload.ready = totals.workload.ready.saturating_add(workload.ready.max(0));
             totals.workload.desired = totals.workload.desired.saturating_add(workload.desired.max(0));
             totals.clusters.add(member);

@@ -32,6 +32,35 @@ pub(super) fn placements(snapshot: &Snapshot) -> impl Iterator<Item = Placement<
     members_of(snapshot).into_iter().filter_map(|member| Placement::of(snapshot, member))
 }
 
+/// Returns the version of the revision that the agent reports as applied, or else of the last one that was healthy. Returns
+/// `None` unless the member is assigned manifests or fields.
+pub(super) fn manifests_version(snapshot: &Snapshot, member: &MemberName) -> Option<String> {
+    let spec = snapshot.inputs.assignments.get(member).filter(|spec| spec.manifests.is_some())?;
+    let outcome = snapshot.inputs.report(member).map(|(_, report)| report.outcome);
+    let revision = match (spec.intent, outcome) {
+        (
+            _,
+            Some(
+                ReportOutcome::Drifted
+                | ReportOutcome::Contended
+                | ReportOutcome::Undone
+                | ReportOutcome::WorkloadMissing,
+            ),
+        ) => {
+            return None;
+        }
+        (Intent::Apply, Some(ReportOutcome::Healthy | ReportOutcome::Progressing | ReportOutcome::UpdateBlocked)) => {
+            &spec.revision
+        }
+        _ => match &snapshot.state.members.get(member)?.content {
+            ClusterContent::At { revision, .. } | ClusterContent::Changing { from: Some(revision), .. } => revision,
+            _ => return None,
+        },
+    };
+    let version = revision_info(&snapshot.state, revision).map_or("", |info| &info.version);
+    Some(if version.is_empty() { revision.short() } else { version }.to_owned())
+}
+
 /// One rollout on one member.
 pub(super) struct Placement<'a> {
     /// The name of the row: the member's in the table of a rollout, and the rollout's in the table of a member.
@@ -133,36 +162,12 @@ impl<'a> Placement<'a> {
         version.cloned().or_else(|| version_of_workload(&workload.name, reported))
     }
 
-    /// Returns the version of the reported images. For manifests and fields, returns the version of the revision that the agent
-    /// reports as applied, or else of the last one that was healthy.
+    /// Returns the version of the reported images, or that of the manifests or fields.
     fn find_version(&self) -> Option<String> {
-        let Some(spec) = self.snapshot.inputs.assignments.get(self.member).filter(|spec| spec.manifests.is_some())
-        else {
-            return self.name_images();
-        };
-        let revision = match (spec.intent, self.report.map(|report| report.outcome)) {
-            (
-                _,
-                Some(
-                    ReportOutcome::Drifted
-                    | ReportOutcome::Contended
-                    | ReportOutcome::Undone
-                    | ReportOutcome::WorkloadMissing,
-                ),
-            ) => {
-                return None;
-            }
-            (
-                Intent::Apply,
-                Some(ReportOutcome::Healthy | ReportOutcome::Progressing | ReportOutcome::UpdateBlocked),
-            ) => &spec.revision,
-            _ => match &self.snapshot.state.members.get(self.member)?.content {
-                ClusterContent::At { revision, .. } | ClusterContent::Changing { from: Some(revision), .. } => revision,
-                _ => return None,
-            },
-        };
-        let version = revision_info(&self.snapshot.state, revision).map_or("", |info| &info.version);
-        Some(if version.is_empty() { revision.short() } else { version }.to_owned())
+        if self.snapshot.inputs.assignments.get(self.member).is_some_and(|spec| spec.manifests.is_some()) {
+            return manifests_version(self.snapshot, self.member);
+        }
+        self.name_images()
     }
 
     /// Returns what the agent reports about unhealthy objects and pods. It separates them with semicolons.

@@ -543,6 +543,31 @@ fn rule_81_workloads_are_totaled_by_image() {
 }
 
 #[test]
+fn rule_81_revisions_with_the_same_images_have_their_own_workload_rows() {
+    let hub = TestHub::new();
+    hub.report("checkout", "m000", "app:1", ReportOutcome::Healthy);
+    hub.report("checkout", "m001", "app:1", ReportOutcome::Healthy);
+    let mut snapshot = hub.index.snapshot("checkout").unwrap();
+    for (member, revision) in [("m000", "aaaa"), ("m001", "bbbb")] {
+        let spec = json!({
+            "member": member, "rollout": {"name": "checkout", "uid": "u", "run": 1}, "revision": revision, "intent": "Apply",
+            "fence": {"epoch": 1, "generation": 1}, "manifests": {"hash": revision}, "deadlineSeconds": 600,
+        });
+        let spec: crds::RolloutAssignmentSpec = serde_json::from_value(spec).unwrap();
+        let summary = json!([{"name": "web", "images": ["app:1"], "ready": 1, "desired": 1}]);
+        let workloads = serde_json::from_value(summary).unwrap();
+        let workload = Some(WorkloadObservation { workloads, ..Default::default() });
+        let outcome = ReportOutcome::Healthy;
+        let report = RolloutAssignmentStatus { fence: spec.fence, outcome, workload, ..Default::default() };
+        snapshot.inputs.reports.insert(member.into(), report);
+        snapshot.inputs.assignments.insert(member.into(), spec);
+    }
+    let totals = images::RolloutImages::of(Some(&snapshot));
+    let versions: Vec<_> = totals.workloads().into_iter().map(|row| row.version.as_deref()).collect();
+    assert_eq!(versions, [Some("aaaa"), Some("bbbb")]);
+}
+
+#[test]
 fn rule_81_cluster_may_run_an_image_until_it_has_left_its_revision() {
     let hub = TestHub::new();
     hub.report("checkout", "m000", "v1", ReportOutcome::Progressing);

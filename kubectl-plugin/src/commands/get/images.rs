@@ -51,8 +51,8 @@ pub(crate) fn list_gaps(search: &ImageSearch) -> Vec<String> {
 
 /// Formats the workloads after an empty line.
 pub(super) fn format_workloads(workloads: &[WorkloadTotals]) -> String {
-    let mut lines = vec![["WORKLOAD", "IMAGE", "PODS", "HEALTH", "CLUSTERS"].map(str::to_owned)];
-    for WorkloadTotals { workload, clusters } in workloads {
+    let mut lines = vec![["WORKLOAD", "VERSION", "IMAGE", "PODS", "HEALTH", "CLUSTERS"].map(str::to_owned)];
+    for WorkloadTotals { workload, version, clusters } in workloads {
         let health = match workload.healthy {
             Some(true) => "Healthy",
             Some(false) => "NotReady",
@@ -61,13 +61,14 @@ pub(super) fn format_workloads(workloads: &[WorkloadTotals]) -> String {
         let pods = format!("{}/{}", workload.ready, workload.desired);
         lines.push([
             workload.name.clone(),
+            version.clone().unwrap_or_default(),
             workload.images.join(", "),
             pods,
             health.to_owned(),
             format_clusters(clusters),
         ]);
     }
-    if workloads.is_empty() { String::new() } else { format!("\n{}", align_columns(&lines, &[])) }
+    if workloads.is_empty() { String::new() } else { format!("\n{}", align_columns(&lines, &["VERSION"])) }
 }
 
 /// Formats clusters as "5 (a, b, c, …)". Empty if there are none.
@@ -79,6 +80,17 @@ fn format_clusters(ClusterNames { count, names }: &ClusterNames) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn workloads_show_a_version_only_if_they_have_one() {
+        let format = |version: Option<&str>| {
+            let workload = crds::WorkloadSummary::default();
+            let version = version.map(str::to_owned);
+            format_workloads(&[WorkloadTotals { workload, version, clusters: ClusterNames::default() }])
+        };
+        assert!(format(Some("v2+ccaf0e5")).contains("v2+ccaf0e5"));
+        assert!(!format(None).contains("VERSION"));
+    }
 
     #[test]
     fn no_cluster_is_claimed_only_with_evidence() {
