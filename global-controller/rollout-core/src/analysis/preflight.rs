@@ -644,7 +644,7 @@ impl RequestBuilder<'_> {
             return None;
         }
         let first = self.queries.len();
-        self.add_queries(series, &Vec::from_iter(&label_queries()), Some(QueryRole::Baseline))?;
+        self.add_queries(series, &Vec::from_iter(label_queries()), Some(QueryRole::Baseline))?;
         for query in self.queries.iter_mut().skip(first) {
             query.wants_labels = true;
         }

@@ -3,6 +3,7 @@
 //! Every query matches the workload's namespace, so it shows a tenant nothing of another. No result is evidence for a verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 
 use crds::{MeasuredFrom, QueryResult};
 use serde::{Deserialize, Serialize};
@@ -69,7 +70,12 @@ fn list_label_pairs() -> impl Iterator<Item = [&'static str; 2]> {
 }
 
 /// Returns the queries for the labels of some series that may count the workload's requests, on any cluster.
-pub(crate) fn label_queries() -> Vec<Template> {
+pub(crate) fn label_queries() -> &'static [Template] {
+    static QUERIES: LazyLock<Vec<Template>> = LazyLock::new(build_label_queries);
+    &QUERIES
+}
+
+fn build_label_queries() -> Vec<Template> {
     let counters: BTreeSet<String> = ROWS.iter().map(|row| row.counter.replace('.', "[.]")).collect();
     let counters = Vec::from_iter(counters).join("|");
     let ingress = INGRESS_COUNTERS.join("|");
