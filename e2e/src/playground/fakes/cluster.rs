@@ -64,6 +64,8 @@ struct Workload {
     snapshots: Vec<(String, String)>,
     /// The revision and run of the latest update.
     applied: Option<(Revision, i64)>,
+    /// The hash of the content that was last applied for the rollout UID and revision of `spec`.
+    applied_hash: Option<String>,
     generation: i64,
     sequence: i64,
     changed_at: Timestamp,
@@ -79,6 +81,7 @@ impl Workload {
             content: Content::initial(spec),
             snapshots: Vec::new(),
             applied: None,
+            applied_hash: None,
             generation: 1,
             sequence: 0,
             changed_at: Timestamp::now(),
@@ -104,6 +107,17 @@ impl Workload {
         self.applied.as_ref().is_some_and(|(revision, run)| {
             *revision == spec.revision && (is_change || *run != spec.rollout.run || is_copy())
         })
+    }
+
+    /// Stores an assignment. As in a real agent, the applied hash lasts until the revision changes or is withdrawn.
+    fn set_assignment(&mut self, spec: RolloutAssignmentSpec) {
+        let is_same_revision = self.spec.rollout.uid == spec.rollout.uid && self.spec.revision == spec.revision;
+        if matches!(spec.intent, Intent::Apply | Intent::Rollback) {
+            self.applied_hash = spec.content_hash();
+        } else if !is_same_revision || self.spec.intent == Intent::Withdraw {
+            self.applied_hash = None;
+        }
+        self.spec = spec;
     }
 
     fn finish_change(&mut self, outcome: ChangeOutcome) {
@@ -134,7 +148,7 @@ impl Workload {
             fence: spec.fence,
             sequence: self.sequence,
             outcome,
-            applied_hash: is_applied.then(|| spec.content_hash()).flatten(),
+            applied_hash: self.applied_hash.clone(),
             workload: Some(WorkloadObservation {
                 uid: self.uid.clone(),
                 generation: self.generation,
@@ -214,7 +228,7 @@ impl FakeCluster {
             workload.generation += 1;
             workload.healthy_at = None;
         }
-        workload.spec = spec;
+        workload.set_assignment(spec);
         workload.advance_sequence();
         self.unreported.insert(name);
         if !behavior.frozen_traffic {
@@ -281,5 +295,28 @@ impl FakeCluster {
         let versions = [("checkout", INITIAL_VERSION)].into_iter().chain(known);
         let pods = versions.map(|(name, version)| simulated_deployment(name, version));
         traffic.set_pods(&self.member, pods.collect());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn applied_hash_carries_over_within_a_revision() {
+        let mut cluster = FakeCluster::new("east".to_owned(), Arc::default(), None);
+        for (generation, intent, revision, has_hash) in
+            [(1, "Observe", "a", false), (2, "Apply", "a", true), (3, "Observe", "a", true), (4, "Observe", "b", false)]
+        {
+            let spec = json!({
+                "member": "east", "rollout": {"name": "checkout", "uid": "u", "run": 1}, "revision": revision,
+                "intent": intent, "fence": {"epoch": 1, "generation": generation}, "deadlineSeconds": 600,
+                "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "shop:v2"}},
+            });
+            cluster.accept(serde_json::from_value(spec).unwrap(), None, Behavior::default());
+            assert_eq!(cluster.pending_reports(1)[0].status.applied_hash.is_some(), has_hash, "{generation}");
+        }
     }
 }

@@ -102,6 +102,23 @@ fn rule_02_assignment_carries_the_revision_and_its_images() {
 }
 
 #[test]
+fn rule_02_simulated_agent_keeps_the_applied_hash_within_a_revision() {
+    let mut sim = Simulation::with_targets(&["m1"], "[{setWeight: 100, pause: 60}]");
+    sim.observe_and_assign(&["m1"]);
+    sim.send_report("m1", ReportOutcome::Healthy);
+    let same = sim.assignments["m1"].spec.revision.clone();
+    let other = Revision("other".to_owned().into());
+    for (revision, expected) in [(same, Some(crds::images_hash(&images("v2")))), (other, None)] {
+        let spec = &mut sim.assignments.get_mut("m1").unwrap().spec;
+        spec.fence.generation += 1;
+        spec.intent = crds::Intent::Observe;
+        spec.revision = revision;
+        sim.send_report("m1", ReportOutcome::Observed);
+        assert_eq!(sim.reports["m1"].applied_hash, expected);
+    }
+}
+
+#[test]
 fn rule_02_healthy_report_must_match_the_assigned_hash_and_images() {
     let mut sim = Simulation::with_targets(&["m1"], "[{setWeight: 100, pause: 60}]");
     for outcome in [ReportOutcome::Observed, ReportOutcome::Healthy] {

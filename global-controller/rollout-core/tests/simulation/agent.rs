@@ -302,12 +302,38 @@ impl Agent {
 
     /// Returns true if the assignment has an inherited previous state that is no longer valid.
     fn has_outdated_previous(&self, spec: &RolloutAssignmentSpec) -> bool {
-        let Some(previous) = spec.previous.as_ref().filter(|_| spec.inherited.is_some()) else { return false };
-        let is_unchanged = match &previous.snapshot {
+        if spec.previous.is_none() || spec.inherited.is_none() {
+            return false;
+        }
+        !self.runs_previous(spec) && (self.left_behind.is_none() || self.is_changed_by_hand())
+    }
+
+    /// Returns true if the member has the previous state of the assignment.
+    fn runs_previous(&self, spec: &RolloutAssignmentSpec) -> bool {
+        let Some(previous) = spec.previous.as_ref() else { return false };
+        match &previous.snapshot {
             Some(snapshot) => *snapshot == snapshot_name(&self.objects),
             None => self.live_images.as_ref() == Some(&previous.images),
-        };
-        !is_unchanged && (self.left_behind.is_none() || self.is_changed_by_hand())
+        }
+    }
+
+    /// Returns the hash to report. As in `cluster-agent`, it carries over to later fences of the same rollout UID and
+    /// revision, until an observation finds the update undone.
+    fn applied_hash(&self, spec: &RolloutAssignmentSpec) -> Option<String> {
+        if let Some((_, hash)) = self.applied.as_ref().filter(|(fence, _)| *fence == spec.fence) {
+            return Some(hash.clone());
+        }
+        let local = self.assignment.as_ref()?;
+        if local.spec.rollout.uid != spec.rollout.uid || local.spec.revision != spec.revision {
+            return None;
+        }
+        let last = local.status.as_ref()?;
+        let is_undone =
+            self.is_changed_by_hand() && (last.outcome == ReportOutcome::Undone || self.runs_previous(spec));
+        if spec.intent == Intent::Observe && is_undone && last.applied_hash == spec.content_hash() {
+            return None;
+        }
+        last.applied_hash.clone()
     }
 
     /// Returns the outcome that a correct agent reports after carrying out `spec`.
@@ -539,7 +565,7 @@ impl Agent {
             fence: spec.fence,
             sequence: self.sequence,
             outcome,
-            applied_hash: self.applied.as_ref().filter(|(fence, _)| *fence == spec.fence).map(|(_, hash)| hash.clone()),
+            applied_hash: self.applied_hash(spec),
             workload: self.images(spec).as_ref().filter(|_| outcome != ReportOutcome::WorkloadMissing).map(observation),
             message: message.to_owned(),
             rollback_rejection: self.rollback_rejection.clone(),
