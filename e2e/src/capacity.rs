@@ -149,7 +149,7 @@ fn max_clusters(cores: usize, free_mebibytes: u64) -> usize {
 }
 
 /// Returns the kernel's estimate of available memory in MiB, or `u64::MAX` if unknown.
-fn free_mebibytes() -> u64 {
+pub fn free_mebibytes() -> u64 {
     let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
     let kibibytes = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());

@@ -30,6 +30,8 @@ const INTERVAL_SECONDS: u32 = 5;
 const RECORDING: Duration = Duration::from_secs(30);
 /// The workload that every fake has traffic for.
 const RECORDED_WORKLOAD: &str = "checkout";
+/// The size at which the stored answers are discarded. Queries differ in their windows and batches, so their number has no bound.
+const MAX_ANSWER_BYTES: usize = 256 * 1024 * 1024;
 
 pub async fn measure(arguments: &Arguments) -> Result<()> {
     let (fleet, proxy) = Proxy::start_fleet(arguments.clone()).await?;
@@ -81,7 +83,7 @@ async fn release(fleet: &Fleet, index: usize, version: &str) -> Result<()> {
 /// [`RECORDED_WORKLOAD`] and at a fixed time.
 struct FakeSource {
     time: String,
-    answers: Mutex<HashMap<String, HttpResponse>>,
+    answers: Mutex<Answers>,
     queries: AtomicUsize,
 }
 
@@ -102,12 +104,29 @@ impl FakeSource {
     async fn answer(self: Arc<Self>, upstream: Upstream, query: Query) -> HttpResponse {
         self.queries.fetch_add(1, Ordering::Relaxed);
         let query = Query { time: self.time.clone(), text: rename_services(&query.text) };
-        if let Some(known) = self.answers.lock().get(&query.text) {
+        if let Some(known) = self.answers.lock().by_query.get(&query.text) {
             return known.clone();
         }
         let answer = upstream.send(&query).await;
         self.answers.lock().insert(query.text, answer.clone());
         answer
+    }
+}
+
+/// The answers of the real Prometheus.
+#[derive(Default)]
+struct Answers {
+    by_query: HashMap<String, HttpResponse>,
+    bytes: usize,
+}
+
+impl Answers {
+    fn insert(&mut self, query: String, answer: HttpResponse) {
+        if self.bytes >= MAX_ANSWER_BYTES {
+            *self = Self::default();
+        }
+        self.bytes += query.len() + answer.1.len();
+        self.by_query.insert(query, answer);
     }
 }
 
@@ -120,4 +139,18 @@ fn rename_services(query: &str) -> String {
         renamed += part.trim_start_matches(|character: char| character.is_ascii_digit());
     }
     renamed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_answers_are_bounded() {
+        let mut answers = Answers::default();
+        answers.insert("old".to_owned(), HttpResponse::default());
+        answers.bytes = MAX_ANSWER_BYTES;
+        answers.insert("new".to_owned(), HttpResponse::default());
+        assert_eq!((answers.by_query.len(), answers.bytes), (1, 3));
+    }
 }

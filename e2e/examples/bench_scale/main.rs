@@ -19,6 +19,7 @@ mod phases;
 mod policies;
 mod proxy;
 mod requests;
+mod resources;
 mod rollouts;
 
 use std::collections::BTreeSet;
@@ -33,6 +34,7 @@ use e2e::signals::Signals;
 use fleet::Fleet;
 use meter::{Usage, print_row};
 use options::{Arguments, Phase};
+use resources::ResourceMonitor;
 
 /// Timeout for the browser to start.
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -41,10 +43,17 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 async fn main() -> ExitCode {
     let mut bench = Bench { arguments: Arguments::parse(), first_rollout: None, has_failed: false };
     let mut signals = Signals::new().unwrap();
+    let monitor = match ResourceMonitor::start(&bench.arguments) {
+        Ok(monitor) => monitor,
+        Err(error) => return e2e::exit(Err(error)),
+    };
+    // Dropping the run kills its processes and removes its directory.
     let result = tokio::select! {
         result = Box::pin(bench.run()) => result,
         () = signals.recv() => Err(anyhow!("interrupted")),
+        error = monitor.wait_until_low() => Err(error),
     };
+    monitor.print_peaks();
     e2e::exit(result.map(|()| ExitCode::from(u8::from(bench.has_failed))))
 }
 
