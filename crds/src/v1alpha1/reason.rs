@@ -142,7 +142,8 @@ reasons! {
         WorkloadMissing: Hold, User, "Workload missing";
         Rejected: Hold, User, "Change rejected";
         ManagedByGitOps: Hold, User, "Workload managed by GitOps";
-        ManualUndo: Hold, User, "Update undone manually";
+        ManualUndo: Hold, User, "Update undone manually",
+            resume: "Applies the revision again to the clusters where it was undone.";
         Drifted: Hold, User, "Drift is not repaired";
         // Some causes need a user, but a slow update under Argo CD or Flux, or a timed pause of Argo Rollouts, just ends.
         UpdateBlocked: Hold, Itself, "Update blocked";

@@ -22,8 +22,7 @@ impl WaitingOn {
     ///
     /// Lists of names are truncated.
     pub fn message(&self, rollout: &RolloutName) -> String {
-        let text = self.message_with_reports().unwrap_or_else(|| self.other_message(rollout));
-        format::truncate_middle(&text, format::MAX_MESSAGE_CHARS)
+        format::truncate_middle(&self.format_message(rollout), format::MAX_MESSAGE_CHARS)
     }
 
     /// Returns a lowercase fragment that describes the run's problem for later readers, or `None` if the run is only
@@ -56,9 +55,9 @@ impl WaitingOn {
         Some(format!("{} {problem}: {}", members.subject(), members.format_causes()))
     }
 
-    /// Returns the message for a waiting reason that quotes agent reports, or `None` for other reasons.
-    fn message_with_reports(&self) -> Option<String> {
-        Some(match self {
+    #[expect(clippy::too_many_lines, reason = "one arm per waiting reason")]
+    fn format_message(&self, rollout: &RolloutName) -> String {
+        match self {
             Self::ProgressDeadlineExceeded { members, deadline_seconds } => format_overdue(members, *deadline_seconds),
             Self::WorkloadMissing { members, workload } => format!(
                 "{workload} or one of its containers is missing on {}: {}.",
@@ -146,12 +145,6 @@ impl WaitingOn {
                 members.format_causes(),
                 format_deadline(members.len(), "makes no progress", *until, *auto_rollback)
             ),
-            _ => return None,
-        })
-    }
-
-    fn other_message(&self, rollout: &RolloutName) -> String {
-        match self {
             Self::Withdrawal { members } => format!(
                 "Waiting for {} to acknowledge the withdrawal. This does not delay the deletion.",
                 members.format_clusters()
@@ -248,7 +241,7 @@ impl WaitingOn {
             Self::GateUnconfigured => {
                 "Cannot evaluate the gate after the pause: no metric source is configured.".to_owned()
             }
-            _ => "Waiting for the controller's next decision".to_owned(),
+            Self::Decision => "Waiting for the controller's next decision".to_owned(),
         }
     }
 }
