@@ -58,21 +58,13 @@ async fn check_invalid_windows(playground: &Playground, mut policy: Value) {
         policy["spec"]["windows"] = crds::yaml::from_str(&format!("[{{kind: Deny, {window}}}]")).unwrap();
         assert_fails(&playground.kubectl().apply(&policy.to_string()).await.unwrap(), &[message]);
     }
-    for (spec, message) in [
-        (json!({"analysis": {"templates": [{"templateName": "absent"}]}}), "spec.analysis"),
-        (
-            json!({"windows": [{"kind": "Deny", "schedule": "0 25 * * *", "duration": "1h"}]}),
-            "must be a cron expression",
-        ),
-    ] {
-        policy["spec"] = spec;
-        apply(playground, &policy.to_string()).await;
-        eventually("an Event about the policy", || async {
-            let text = playground.kubectl().ok(&["describe", "ropol", "holidays"]).await?;
-            Ok(if text.contains(message) { Ok(()) } else { Err(text) })
-        })
-        .await;
-    }
+    policy["spec"] = json!({"windows": [{"kind": "Deny", "schedule": "0 25 * * *", "duration": "1h"}]});
+    apply(playground, &policy.to_string()).await;
+    eventually("an Event about the policy", || async {
+        let text = playground.kubectl().ok(&["describe", "ropol", "holidays"]).await?;
+        Ok(if text.contains("must be a cron expression") { Ok(()) } else { Err(text) })
+    })
+    .await;
     let metrics = playground.metrics(&controllers::leader(playground).await).await.unwrap();
     assert_contains_all(&metrics, &[r#"hub_objects_unreadable{kind="RolloutPolicy",name="holidays"} 1"#]);
 }

@@ -19,15 +19,14 @@ pub(super) async fn failure_message_has_cause_and_working_command(playground: &P
     canary.ok(&["label", "namespace", "restricted", "pod-security.kubernetes.io/enforce=restricted"]).await.unwrap();
     expect_phase(playground, ("restricted", 1), revisions_in(include_str!("messages.yaml"))[0], Phase::RolledBack)
         .await;
-    let message =
-        wait_for_reason(playground, "restricted", "Quarantined").await.waiting_on.unwrap().message_with_steps();
+    let waiting = wait_for_reason(playground, "restricted", "Quarantined").await.waiting_on.unwrap();
     let expected = ["Rolled back: ", "cluster prod-us-east made no progress for 20s", "violates PodSecurity"];
-    assert_contains_all(&message, &expected);
+    assert_contains_all(&waiting.message, &expected);
     canary.ok(&["label", "namespace", "restricted", "pod-security.kubernetes.io/enforce-"]).await.unwrap();
     // The short deadline only served to fail quickly. A busy machine would miss it.
     let deadline = r#"{"spec": {"rolloutStrategy": {"progressDeadlineSeconds": 600}}}"#;
     playground.kubectl().ok(&["patch", "csro", "restricted", "--type=merge", "-p", deadline]).await.unwrap();
-    let (_, command) = message.rsplit_once("kubectl clusterrollout ").unwrap();
+    let command = waiting.next_steps[0].command.as_ref().unwrap().strip_prefix("kubectl clusterrollout ").unwrap();
     playground.plugin().ok(&command.split(' ').collect::<Vec<_>>()).await.unwrap();
     wait_for_phase(playground, "restricted", Phase::Succeeded).await;
 }
