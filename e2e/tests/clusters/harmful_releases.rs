@@ -159,6 +159,7 @@ fn rule_90_release_that_fails_its_one_request_per_minute_is_rolled_back() {
         let steps = json!([{"setWeight": 10, "pods": 1, "pause": "5m"}, {"setWeight": 10, "pause": "5m"}]);
         service.release("v2", &MEMBERS, steps).await;
         let ended = service.wait_for_phase(Phase::RolledBack, 10).await;
+        println!("the run lasted from {:?} to {:?}", ended.started_at, ended.finished_at);
         assert_eq!(ended.quarantined_revisions.len(), 1, "{ended:#?}");
         service.assert_tags(["v1"; 3]).await;
         assert_eq!(service.count_changes().await[1..], [0, 0]);
