@@ -30,9 +30,8 @@ pub fn find_revert(object: &impl Serialize, patch: &Value) -> Option<Revert> {
         // With `Replace=true`, Argo CD applies neither on the server nor on the client, and a sync resets every field.
         let replaces =
             tool == "Argo CD" && entry["operation"] == "Update" && metadata["annotations"][LAST_APPLIED].is_null();
-        let all = json!({});
-        let owned = if replaces { &all } else { &entry["fieldsV1"] };
-        let find_in = |part: &str| find_owned_change(part, &live[part], patch.get(part)?, child(owned, part)?);
+        let owned = if replaces { Owned::All } else { Owned::Fields(&entry["fieldsV1"]) };
+        let find_in = |part: &str| find_owned_change(part, &live[part], patch.get(part)?, owned.child(part)?);
         Some(Revert { tool, field: find_in("spec").or_else(|| find_in("metadata"))? })
     })
 }
@@ -45,17 +44,31 @@ fn is_skipped_by_flux(metadata: &Value) -> bool {
     })
 }
 
-/// Returns the owned fields below `name`. An empty set stands for the whole value.
-fn child<'a>(owned: &'a Value, name: &str) -> Option<&'a Value> {
-    if owned.as_object()?.is_empty() { Some(owned) } else { owned.get(format!("f:{name}")) }
+/// The fields that a tool resets.
+#[derive(Clone, Copy)]
+enum Owned<'a> {
+    All,
+    /// A part of `fieldsV1`. An object with an empty set, such as `spec: {}` in Git, has no owned fields. That would not hold
+    /// for an atomic map, but the CRDs have none.
+    Fields(&'a Value),
+}
+
+impl Owned<'_> {
+    /// Returns the owned fields at and below `name`.
+    fn child(self, name: &str) -> Option<Self> {
+        match self {
+            Self::All => Some(Self::All),
+            Self::Fields(fields) => fields.get(format!("f:{name}")).map(Self::Fields),
+        }
+    }
 }
 
 /// Returns the path of the first field at or below `path` that is owned, and that the patch changes.
-fn find_owned_change(path: &str, live: &Value, patch: &Value, owned: &Value) -> Option<String> {
+fn find_owned_change(path: &str, live: &Value, patch: &Value, owned: Owned<'_>) -> Option<String> {
     let Some(fields) = patch.as_object() else { return (live != patch).then(|| path.to_owned()) };
     fields
         .iter()
-        .find_map(|(name, value)| find_owned_change(&format!("{path}.{name}"), &live[name], value, child(owned, name)?))
+        .find_map(|(name, value)| find_owned_change(&format!("{path}.{name}"), &live[name], value, owned.child(name)?))
 }
 
 #[cfg(test)]
@@ -84,6 +97,15 @@ mod tests {
             for patch in [&pause, &image("app", "v1"), &image("proxy", "v2")] {
                 assert_eq!(find_revert(&live, patch), None, "{patch}");
             }
+        }
+    }
+
+    #[test]
+    fn empty_spec_in_git_owns_no_field() {
+        for manager in ["argocd-controller", "kustomize-controller"] {
+            let entry = json!({"manager": manager, "operation": "Apply", "fieldsV1": {"f:spec": {}}});
+            let member = json!({"metadata": {"managedFields": [entry]}, "spec": {}});
+            assert_eq!(find_revert(&member, &json!({"spec": {"cordoned": true}})), None, "{manager}");
         }
     }
 
