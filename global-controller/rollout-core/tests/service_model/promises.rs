@@ -128,6 +128,8 @@ struct Cluster {
     /// The last time with errors or a hang.
     failed_at: Option<i64>,
     was_slow: bool,
+    /// Whether it had an outage at the run's first update. Until its own update, its duration then has no baseline.
+    lacks_usual_duration: bool,
     /// Whether it lacked the release when the step began.
     is_unchanged: bool,
     /// Whether a user has cordoned it at some time.
@@ -299,8 +301,14 @@ impl Oracle {
             // Harm that one pod could not show begins with the promotion.
             cluster.incident.take_if(|incident| incident.evident_at.is_none());
         }
-        self.first_update_at.get_or_insert(now);
-        let Some(failed) = cluster.failed_update.filter(|_| is_new) else { return };
+        let failed = cluster.failed_update.filter(|_| is_new);
+        if self.first_update_at.is_none() {
+            self.first_update_at = Some(now);
+            for cluster in &mut self.clusters {
+                cluster.lacks_usual_duration = cluster.incident.is_some_and(|one| one.kind == Harm::Errors);
+            }
+        }
+        let Some(failed) = failed else { return };
         let name = member_name(index);
         if failed.had_spread {
             self.report(Promise::RetryIsNoLarger, &format!("{name} is retried, although the harm had spread"));
@@ -358,7 +366,8 @@ impl Oracle {
         let unchanged = || self.clusters.iter().filter(|cluster| cluster.is_unchanged);
         let is_hurt = |cluster: &&Cluster| {
             let lacks_release = cluster.update.is_none() && cluster.failed_update.is_none() && !cluster.is_exempt;
-            lacks_release && cluster.incident.is_some_and(|one| one.since >= first_update_at && counts(one))
+            let incident = cluster.incident.filter(|one| one.kind != Harm::Slowness || !cluster.lacks_usual_duration);
+            lacks_release && incident.is_some_and(|one| one.since >= first_update_at && counts(one))
         };
         2 * unchanged().filter(is_hurt).count() > unchanged().count()
     }
