@@ -45,7 +45,7 @@ impl AnalysisRun<'_> {
             rolled_back: self.rolled_back_members(state, inputs).count(),
             meets_pooled_minimum: meets_pooled_minimum(all_series),
             unchanged,
-            may_be_fix: run.stage().is_expedited || run.gating.waivers.failing_baseline.is_some(),
+            may_be_fix: run.may_be_fix(),
         }
     }
 

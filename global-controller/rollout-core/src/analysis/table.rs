@@ -47,6 +47,18 @@ pub(super) struct UnchangedClusters {
     pub total: usize,
 }
 
+impl UnchangedClusters {
+    /// Returns whether `count` clusters of the sample stand for more than half of all.
+    fn is_majority(&self, count: usize) -> bool {
+        2 * count * self.remaining > self.sample.len() * self.total
+    }
+
+    /// Returns whether more than half have just fallen silent. Within two minutes, they recover or row 4 holds.
+    pub fn is_mostly_silent(&self) -> bool {
+        self.is_majority(self.sample.iter().filter(|finding| **finding == Finding::Silent).count())
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     /// Roll all clusters back without a quarantine, and wait for `retry`.
@@ -101,13 +113,13 @@ impl StageFindings {
 
     /// Returns whether more than half of the unchanged clusters fail, or are about to.
     fn is_spreading(&self) -> bool {
-        let UnchangedClusters { sample, remaining, total } = &self.unchanged;
-        let mut bad: Vec<Finding> = sample.iter().copied().filter(|finding| *finding >= Finding::Suspect).collect();
+        let mut bad = self.unchanged.sample.clone();
+        bad.retain(|finding| *finding >= Finding::Suspect);
         // If no cluster has series, the monitoring is the likelier cause.
         if !self.has(|finding| finding != Finding::Pending && !finding.lacks_requests()) {
             bad.retain(|finding| !matches!(finding, Finding::Silent | Finding::NoData));
         }
-        2 * bad.len() * remaining > sample.len() * total
+        self.unchanged.is_majority(bad.len())
     }
 
     /// Returns whether at most half of the clusters fail, each of those may be retried, and another cluster passes.

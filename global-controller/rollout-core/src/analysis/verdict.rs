@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use crds::{OnNoData, Verdict};
 
-use super::describe::describe_pass;
+use super::describe::{describe_pass, describe_spreading};
 use super::received_alerts::alert_failure;
 use super::run::Subject;
 use super::series::{PodScope, Series, is_unreachable_key};
 use super::table::{Action, PauseResult, UnchangedClusters, decide};
+use super::unchanged::{UnchangedSample, is_any_suspect};
 use super::{AnalysisRun, TWO_SCRAPES, UNDECIDED_GRACE};
 use crate::common::{MemberName, TimeDelta, Timestamp};
 use crate::gate::baseline::TrafficFinding;
@@ -218,7 +219,19 @@ pub(crate) fn find_step_delay(run: &Run, state: &RolloutState, inputs: &Inputs) 
     if !can_end {
         return None;
     }
-    find_recent_crash(run, state, inputs).or_else(|| find_bad_measurement(run, state, inputs))
+    find_recent_crash(run, state, inputs)
+        .or_else(|| find_bad_measurement(run, state, inputs))
+        .or_else(|| find_silent_unchanged(run, state, inputs))
+}
+
+/// Describes unchanged clusters that have just fallen silent. The release may have hung the old version, and the next step
+/// would widen it before row 4 holds (rule 92).
+fn find_silent_unchanged(run: &Run, state: &RolloutState, inputs: &Inputs) -> Option<String> {
+    if run.may_be_fix() || !is_any_suspect(inputs) {
+        return None;
+    }
+    let unchanged = UnchangedSample::of(run, state, inputs);
+    unchanged.findings().is_mostly_silent().then(|| describe_spreading(&unchanged))
 }
 
 /// Describes a failed last measurement or missing requests in a stage that is in no pause. In a pause, the gate reports them.

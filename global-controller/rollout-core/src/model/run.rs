@@ -659,6 +659,11 @@ impl Run {
         self.is_progressing() && self.gating.waivers.earlier_stages && self.has_later_evidence(index)
     }
 
+    /// Returns whether a user has said that the revision may be the fix for failing clusters, with `resume` or `expedite`.
+    pub(crate) fn may_be_fix(&self) -> bool {
+        self.stage().is_expedited || self.gating.waivers.failing_baseline.is_some()
+    }
+
     /// Names the revision for users: "v2 (ccaf0e5)".
     pub fn revision_name(&self) -> String {
         self.revision.with_version(&self.payload.info.version)

@@ -190,6 +190,12 @@ fn rule_92_unchanged_cluster_does_not_warm_up() {
     search(0, 821..822);
 }
 
+/// The old pods hang for four minutes, and the pause of the pod canaries would end before row 4 holds.
+#[test]
+fn rule_92_no_step_ends_while_most_unchanged_clusters_are_silent() {
+    search(11, 3163..3164);
+}
+
 /// `SEED` and `SCENARIOS` choose the scenarios. `SCENARIO=N LOG=1` prints the measurements and decisions of one.
 #[test]
 #[ignore = "make test-long"]

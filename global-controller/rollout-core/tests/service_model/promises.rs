@@ -168,6 +168,7 @@ pub struct Oracle {
     first_update_at: Option<i64>,
     /// Whether the traffic has spikes in its duration, which the model does not know as harm.
     has_spikes: bool,
+    has_alerted: bool,
     /// The time since which a later revision has waited behind a run that waits for a fix.
     fix_blocked_since: Option<i64>,
     pub ingestion: Option<Ingestion>,
@@ -183,6 +184,7 @@ impl Oracle {
             sum_of_pauses,
             first_update_at: None,
             has_spikes,
+            has_alerted: false,
             fix_blocked_since: None,
             ingestion: None,
             violations: Vec::new(),
@@ -236,6 +238,7 @@ impl Oracle {
         for (index, pods) in seen.pods.iter().enumerate() {
             self.record_pods(index, *pods, had_spread, seen.is_rejected);
         }
+        self.has_alerted |= seen.is_alerting;
         if seen.status.phase != Some(Phase::Succeeded) && !seen.is_alerting {
             self.check_silence();
         }
@@ -272,6 +275,20 @@ impl Oracle {
         let now =
             if !stall.is_empty() && (stall.start..stall.end + 60).contains(&self.now) { stall.start } else { self.now };
         now - lag - scrape - 20
+    }
+
+    /// Returns whether the gate can lose sight of harm after it has alerted.
+    fn may_be_hidden(&self, kind: Harm) -> bool {
+        let mut unchanged =
+            self.clusters.iter().filter(|cluster| cluster.is_unchanged && cluster.update.is_none()).peekable();
+        self.has_alerted
+            && match kind {
+                Harm::Errors => false,
+                // Beside a canary that serves, a late hang of the old pods shows only on the unchanged clusters.
+                Harm::Hang => unchanged.peek().is_some() && unchanged.all(|cluster| cluster.is_cordoned),
+                // If the baseline had spikes, a calm minute of a slow release is within the limit.
+                Harm::Slowness => self.has_spikes,
+            }
     }
 
     fn record_measurements(&mut self, measurements: &[String]) {
@@ -335,6 +352,7 @@ impl Oracle {
             if let Some(incident @ Incident { kind, since, .. }) = cluster.incident_since_update()
                 && self.seen_until() - update.at > kind.stops_steps_after()
                 && incident.is_older_than(kind.stops_steps_after(), self.seen_until())
+                && !self.may_be_hidden(kind)
             {
                 let text = format!("a step ended after {}s of {kind:?} on {name}", self.now - since);
                 self.report(Promise::DoubtNeverWidens, &text);
@@ -344,7 +362,10 @@ impl Oracle {
 
     fn check_silence(&mut self) {
         let now = self.seen_until();
-        let is_overdue = |incident: Incident| incident.is_older_than(incident.kind.is_reported_within(), now);
+        let hidden = [Harm::Hang, Harm::Slowness].map(|kind| self.may_be_hidden(kind).then_some(kind));
+        let is_overdue = |incident: Incident| {
+            incident.is_older_than(incident.kind.is_reported_within(), now) && !hidden.contains(&Some(incident.kind))
+        };
         let find_harm = |cluster: &Cluster| {
             let incident = cluster.incident_since_update()?;
             (!cluster.is_exempt && incident.since >= cluster.update?.at && is_overdue(incident))
