@@ -196,6 +196,12 @@ fn rule_92_no_step_ends_while_most_unchanged_clusters_are_silent() {
     search(11, 3163..3164);
 }
 
+/// With a scrape per minute, the first full window has two samples of the canary, and only one of the old pods.
+#[test]
+fn rule_95_one_missing_scrape_is_no_loss_of_traffic() {
+    search(12, 440..441);
+}
+
 /// `SEED` and `SCENARIOS` choose the scenarios. `SCENARIO=N LOG=1` prints the measurements and decisions of one.
 #[test]
 #[ignore = "make test-long"]

@@ -57,8 +57,12 @@ impl MeasurementRequest {
             history.finding = history.finding.max(Finding::Pending);
             return Some(Measurement::inconclusive(reason));
         }
-        // A shorter window may have only one scrape, and is then empty too.
+        // A shorter window may have only one scrape, and is then empty too. If that counted toward a collapse, one more
+        // missing scrape at the end of the first full window would complete it.
         let has_full_window = self.has_full_window(metric);
+        if !has_full_window && successful.first_number().is_none() && window.total <= 0.0 {
+            return None;
+        }
         history.traffic.has_gap |= has_full_window && successful.first_number().is_none();
         let successful = successful.first_number().unwrap_or(0.0);
         let seconds = self.measured_window(metric).max(TimeDelta::from_secs(1)).as_secs_f64();
