@@ -129,8 +129,11 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
     });
     // If prod has failed once and is unreachable with its second update, it may be failing unseen.
     let is_suspect = phase.is_assigned() && record.is_some_and(|record| record.attempt.has_failed_once());
-    let needs_no_pass =
-        inputs.is_cordoned(name) || (inputs.is_unreachable(name) && !is_suspect) || member.has_failed_in(run);
+    // A cordon that comes just after the second update leaves that update in place, so it must still pass.
+    let serves_retry = is_suspect && !inputs.is_unreachable(name) && record.is_some_and(|record| !record.idle);
+    let needs_no_pass = (inputs.is_cordoned(name) && !serves_retry)
+        || (inputs.is_unreachable(name) && !is_suspect)
+        || member.has_failed_in(run);
     let progress = Progress {
         run: run.id,
         stage: inputs.stage_of(run, name, record),

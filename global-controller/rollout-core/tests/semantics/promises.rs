@@ -202,6 +202,12 @@ fn rule_95_one_missing_scrape_is_no_loss_of_traffic() {
     search(12, 440..441);
 }
 
+/// A user cordons the cluster 30s after its second update has started.
+#[test]
+fn rule_93_cordon_does_not_excuse_a_retry_that_has_started() {
+    search(12, 1126..1127);
+}
+
 /// `SEED` and `SCENARIOS` choose the scenarios. `SCENARIO=N LOG=1` prints the measurements and decisions of one.
 #[test]
 #[ignore = "make test-long"]

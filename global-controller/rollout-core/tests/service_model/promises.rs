@@ -260,9 +260,8 @@ impl Oracle {
 
     /// Checks what remains after the run has succeeded.
     pub fn finish(&mut self) {
-        let is_unmeasured = |one: &Cluster| {
-            !one.is_exempt && one.failed_update.is_some() && one.update.is_some_and(|one| !one.is_measured)
-        };
+        let is_unmeasured =
+            |one: &Cluster| one.failed_update.is_some() && one.update.is_some_and(|one| !one.is_measured);
         if let Some(index) = self.clusters.iter().position(is_unmeasured) {
             let text = format!("{} got the release again, and was not measured", member_name(index));
             self.report(Promise::FailedClusterIsMeasured, &text);
