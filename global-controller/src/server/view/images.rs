@@ -11,8 +11,7 @@ use crds::{
 };
 use rollout_core::{ClusterContent, MemberName, MemberPhase, Reachability};
 
-use super::membership::members_of;
-use super::placement::manifests_version;
+use super::membership::{manifests_version, members_of};
 use super::query::Search;
 use crate::cache::Snapshot;
 

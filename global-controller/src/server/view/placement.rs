@@ -9,16 +9,15 @@ use crds::{
     Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle, version_of_images,
     version_of_workload,
 };
-use rollout_core::{ClusterContent, MemberInfo, MemberName, MemberPhase, MemberRecord, PodCanary, RolloutState};
+use rollout_core::{MemberInfo, MemberName, MemberPhase, MemberRecord, PodCanary, RolloutState};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::membership::members_of;
+use super::membership::{manifests_version, members_of};
 use super::query::{DisplayState, Grouping, Row, Sort, label_text, natural_order, version_text};
 use super::text::capitalize;
 use super::types::{MAX_MESSAGE_CHARS, connection_state, is_error};
 use crate::cache::Snapshot;
-use crate::common::records::revision_info;
 
 /// Maximum number of versions listed per group. With overrides, every member may have its own.
 const MAX_VERSIONS: usize = 3;
@@ -30,35 +29,6 @@ const MAX_PROBLEMS: usize = 8;
 /// Returns a rollout's placements, named by member.
 pub(super) fn placements(snapshot: &Snapshot) -> impl Iterator<Item = Placement<'_>> {
     members_of(snapshot).into_iter().filter_map(|member| Placement::of(snapshot, member))
-}
-
-/// Returns the version of the revision that the agent reports as applied, or else of the last one that was healthy. Returns
-/// `None` unless the member is assigned manifests or fields.
-pub(super) fn manifests_version(snapshot: &Snapshot, member: &MemberName) -> Option<String> {
-    let spec = snapshot.inputs.assignments.get(member).filter(|spec| spec.manifests.is_some())?;
-    let outcome = snapshot.inputs.report(member).map(|(_, report)| report.outcome);
-    let revision = match (spec.intent, outcome) {
-        (
-            _,
-            Some(
-                ReportOutcome::Drifted
-                | ReportOutcome::Contended
-                | ReportOutcome::Undone
-                | ReportOutcome::WorkloadMissing,
-            ),
-        ) => {
-            return None;
-        }
-        (Intent::Apply, Some(ReportOutcome::Healthy | ReportOutcome::Progressing | ReportOutcome::UpdateBlocked)) => {
-            &spec.revision
-        }
-        _ => match &snapshot.state.members.get(member)?.content {
-            ClusterContent::At { revision, .. } | ClusterContent::Changing { from: Some(revision), .. } => revision,
-            _ => return None,
-        },
-    };
-    let version = revision_info(&snapshot.state, revision).map_or("", |info| &info.version);
-    Some(if version.is_empty() { revision.short() } else { version }.to_owned())
 }
 
 /// One rollout on one member.
