@@ -277,7 +277,7 @@ impl Oracle {
         now - lag - scrape - 20
     }
 
-    /// Returns whether the gate can lose sight of harm after it has alerted.
+    /// Returns whether the gate can stop detecting harm after it has alerted.
     fn may_be_hidden(&self, kind: Harm) -> bool {
         let mut unchanged =
             self.clusters.iter().filter(|cluster| cluster.is_unchanged && cluster.update.is_none()).peekable();
