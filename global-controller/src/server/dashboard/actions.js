@@ -35,14 +35,13 @@ const expediteText = (name) =>
   `Takes revision ${name} past the queue, pauses and soaks, and skips analysis Jobs. Health checks and approvals still apply, and a failed metric still rolls back.`;
 
 // `button` is the value sent to the API, `verb` is the RBAC verb required, and `when` selects the states that offer the action.
-// `text` is the description in the dialog. `label` and `text` can be functions of the rollout. `whenInRun`
-// selects the runs in progress that offer the action. `subject` returns the fields of the request that name the revision, if it is not that of a run.
+// `text` is the description in the dialog, unless the server sends one. `label` and `text` can be functions of the rollout.
+// `whenInRun` selects the runs in progress that offer the action. `subject` returns the fields of the request that name the revision, if it is not that of a run.
 const ACTIONS = [
   {
     button: "Approve",
     verb: "approve",
     label: "Approve",
-    text: approvalText,
     whenInRun: (run) => offers(run, "Approve"),
   },
   {
@@ -128,15 +127,6 @@ const UNDO = {
 
 // Returns the rollout with the fields of one of its runs in progress.
 const inRun = (data, run) => ({ ...data, stage: "", availableActions: [], ...run, rollout: data });
-
-function approvalText(data) {
-  const { stage, step, run, runs } = data;
-  if (step > 0)
-    return `Approves step ${step}${stage && ` of stage ${stage}`} for revision ${nameOf(data)}, so that its run continues.`;
-  const skipped = runs.filter((other) => other.run < run && other.stage === stage && !other.hasEntered);
-  const note = skipped.map((other) => ` It replaces ${revisionName(other)}, which waits there too.`).join("");
-  return `Approves revision ${nameOf(data)} for stage ${stage}, so that its clusters are updated.${note}`;
-}
 
 function rollbackText(data) {
   const {
@@ -239,7 +229,7 @@ function confirmAction(action) {
     ...(action.subject?.(data) ?? { revision: target?.revision }),
   };
   const label = resolveText(action.label, data);
-  // The server describes an action whose effect depends on the waiting reason.
+  // The server describes an action whose effect depends on the run's state.
   const effect = current.effects[action.button];
   openDialog({
     title: `${label}: ${name}${target ? ` ${versionOf(target)}` : ""}`,

@@ -20,8 +20,6 @@ import { runLink } from "./run.js";
 
 const MAX_EVENTS = 10;
 const MAX_MEMBERS = 5;
-// The evidence is that of the revision's first run, and of this many latest runs.
-const MAX_RUNS = 10;
 // The objects beyond this number are collapsed.
 const MAX_EXPANDED = 5;
 const LINE_CLASSES = { "+": "added", "-": "removed" };
@@ -31,14 +29,9 @@ export function showReview(data) {
   byId("review").hidden = !data;
   byId("action-dialog").classList.toggle("wide", Boolean(data));
   if (!data) return byId("review").replaceChildren();
-  const { name, uid, run, firstRun, stage, revision } = data;
-  // Each edit of the strategy starts a run. In a pipeline, the runs between them can be those of other revisions.
-  const latest = Array.from({ length: Math.min(run - firstRun, MAX_RUNS) }, (_, age) => run - age).reverse();
-  const runs = [firstRun, ...latest].map((number) => `runs/${encodeURIComponent(uid)}/${number}`);
-  const showEvidence = (all) => {
-    const details = all.filter((one) => one.revision === revision);
-    return [...measurements(details, data), eventList(details)];
-  };
+  const { name, uid, run, evidenceRuns, stage, revision } = data;
+  const runs = evidenceRuns.map((number) => `runs/${encodeURIComponent(uid)}/${number}`);
+  const showEvidence = (details) => [...measurements(details, data), eventList(details)];
   byId("review").replaceChildren(
     group(
       "p",

@@ -12,7 +12,8 @@ use crds::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use rollout_core::{
-    ConditionSummary, MemberInfo, MemberPhase, Outlook, Reachability, RolloutState, Run, RunNumber, RunPhase,
+    ConditionSummary, MemberInfo, MemberPhase, Outlook, Reachability, RolloutState, Run, RunHistoryEntry, RunNumber,
+    RunPhase,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -25,6 +26,8 @@ use crate::server::auth::visibility::Visibility;
 
 /// Maximum length of a message in a table, so that no tenant or member determines the size of a page.
 pub(super) const MAX_MESSAGE_CHARS: usize = 512;
+/// Maximum number of runs that a review shows in addition to the first. Each one costs a history query.
+const MAX_EVIDENCE_RUNS: usize = 10;
 
 /// A rollout and its status.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -103,25 +106,63 @@ pub(super) struct RunView {
     /// `Progressing` or `Verifying`.
     #[serde(skip)]
     pub phase: Phase,
-    /// The number under which the run started. An edit to the strategy gives it a new one.
-    first_run: RunNumber,
+    /// The runs whose measurements and Events an approver sees, oldest first. The last one is this run.
+    evidence_runs: Vec<RunNumber>,
     /// Whether the run has reached a member of its stage. Until then it waits at the entry.
     has_entered: bool,
 }
 
 impl RunView {
-    fn of(status: RunStatus, runs: &[Run], is_paused: bool) -> Self {
+    fn of(status: RunStatus, runs: &[Run], history: &[RunHistoryEntry], is_paused: bool) -> Self {
         let run = runs.iter().find(|run| run.number == RunNumber::new(status.run));
         let usual = if is_paused { DisplayState::Paused } else { DisplayState::Updating };
         let is_verifying = run.is_some_and(|run| matches!(run.phase, RunPhase::Pausing(_) | RunPhase::Soaking(_)));
         Self {
             phase: if is_verifying { Phase::Verifying } else { Phase::Progressing },
             state: if status.waiting_on.reason == Reason::Approval { DisplayState::Approval } else { usual },
-            first_run: run.map_or(RunNumber::new(status.run), |run| run.id.first_number()),
+            evidence_runs: run.map_or_else(|| vec![RunNumber::new(status.run)], |run| list_evidence_runs(run, history)),
             has_entered: run.is_some_and(|run| !run.admitted.is_empty()),
             status,
         }
     }
+
+    /// Returns what an approval of the run does. `runs` are all runs in progress.
+    pub fn describe_approval(&self, runs: &[Self]) -> String {
+        let RunStatus { stage, step, waiting_on, .. } = &self.status;
+        let name = self.revision_name();
+        if waiting_on.reason == Reason::PodCanaryUnsupported {
+            return format!(
+                "Updates all pods to revision {name} in the clusters of this step that cannot have a pod canary."
+            );
+        }
+        if *step > 0 {
+            let of_stage = if stage.is_empty() { String::new() } else { format!(" of stage {stage}") };
+            return format!("Approves step {step}{of_stage} for revision {name}, so that its run continues.");
+        }
+        let mut sentences =
+            vec![format!("Approves revision {name} for stage {stage}, so that its clusters are updated.")];
+        for other in runs {
+            if other.status.run < self.status.run && other.status.stage == *stage && !other.has_entered {
+                sentences.push(format!("It replaces {}, which waits there too.", other.revision_name()));
+            }
+        }
+        sentences.join(" ")
+    }
+
+    fn revision_name(&self) -> String {
+        self.status.revision.with_version(&self.status.version)
+    }
+}
+
+/// Returns the number under which a run started, and those of its latest successors. Each edit of the strategy starts one.
+fn list_evidence_runs(run: &Run, history: &[RunHistoryEntry]) -> Vec<RunNumber> {
+    let first = run.id.first_number();
+    // In a pipeline, the runs in between can be those of other revisions.
+    let of_revision = history.iter().filter(|entry| entry.revision == run.revision).map(|entry| entry.number);
+    let between = of_revision.filter(|number| first < *number && *number < run.number);
+    let mut numbers: BTreeSet<RunNumber> = between.rev().take(MAX_EVIDENCE_RUNS - 1).collect();
+    numbers.extend([first, run.number]);
+    numbers.into_iter().collect()
 }
 
 /// A run that is rolling back or was rolled back.
@@ -162,6 +203,7 @@ impl RolloutView {
     ) -> Self {
         let rollout = object.desired().rollout();
         let runs = state.map_or(&[][..], |state| &state.runs);
+        let history = state.map_or(&[][..], |state| &state.history.runs);
         let run = runs.last().filter(|run| status.revision.as_ref() == Some(&run.revision));
         // The spec's payload is not the one that the status describes while it is queued.
         let running = if status.queued_revision.is_some() { run.map(|run| &run.payload) } else { None };
@@ -192,7 +234,7 @@ impl RolloutView {
             run: status.run,
             stage: status.stage,
             stages: status.stages,
-            runs: status.runs.into_iter().map(|run| RunView::of(run, runs, paused)).collect(),
+            runs: status.runs.into_iter().map(|run| RunView::of(run, runs, history, paused)).collect(),
             rejected_runs: runs.iter().filter_map(RejectedRun::of).collect(),
             revisions: status.revisions,
             step: status.step,
@@ -465,5 +507,66 @@ impl Row for ClusterRow<'_> {
 
     fn compare(&self, _: &Self, _: Sort) -> Ordering {
         Ordering::Equal
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rollout_core::{RunAuthors, RunId};
+
+    use super::*;
+    use crate::testing::objects::pipeline_state;
+
+    #[test]
+    fn evidence_is_that_of_the_first_and_the_latest_runs_of_the_revision() {
+        let mut run = pipeline_state(&[json!({})]).runs.remove(0);
+        run.id = RunId::starting_with(RunNumber::new(2));
+        let entries = (1..=20).map(|number| RunHistoryEntry {
+            number: RunNumber::new(number),
+            revision: if number == 3 { Revision("7a".into()) } else { run.revision.clone() },
+            generation: 0,
+            started_at: run.started_at,
+            finished_at: None,
+            outcome: None,
+            reason: String::new(),
+            expedited_by: None,
+            authors: RunAuthors::default(),
+            strategy: None,
+        });
+        let history: Vec<_> = entries.collect();
+        for (number, expected) in
+            [(2, json!([2])), (5, json!([2, 4, 5])), (20, json!([2, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20]))]
+        {
+            run.number = RunNumber::new(number);
+            assert_eq!(json!(list_evidence_runs(&run, &history)), expected);
+        }
+    }
+
+    fn awaiting_approval(run: i64, stage: &str, step: i32) -> RunView {
+        let status = json!({
+            "run": run, "revision": format!("{run}a"), "stage": stage, "step": step,
+            "waitingOn": {"reason": "Approval", "message": ""},
+        });
+        let view = RunView::of(serde_json::from_value(status).unwrap(), &[], &[], false);
+        RunView { has_entered: step > 0, ..view }
+    }
+
+    #[test]
+    fn approval_replaces_the_earlier_runs_that_wait_for_the_same_stage() {
+        let runs = [
+            awaiting_approval(1, "prod", 1),
+            awaiting_approval(2, "prod", 0),
+            awaiting_approval(3, "prod", 0),
+            awaiting_approval(4, "dev", 0),
+        ];
+        let expected = [
+            "Approves step 1 of stage prod for revision 1a, so that its run continues.",
+            "Approves revision 2a for stage prod, so that its clusters are updated.",
+            "Approves revision 3a for stage prod, so that its clusters are updated. It replaces 2a, which waits there too.",
+            "Approves revision 4a for stage dev, so that its clusters are updated.",
+        ];
+        for (run, text) in runs.iter().zip(expected) {
+            assert_eq!(run.describe_approval(&runs), text);
+        }
     }
 }

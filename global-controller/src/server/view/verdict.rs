@@ -306,7 +306,7 @@ impl<'a> RunFocus<'a> {
         })
     }
 
-    /// Returns the dialog texts of the buttons whose effect depends on the waiting reason. The others are null.
+    /// Returns the dialog texts of the buttons whose effect depends on the run's state. The others are null.
     fn describe_effects(&self) -> Value {
         let rollout = self.rollout;
         let of_run = self.active.map(|run| &run.status.waiting_on);
@@ -323,13 +323,7 @@ impl<'a> RunFocus<'a> {
             let name = revision.with_version(rollout.version_of(revision));
             Text(format!("{}\n\nRestores revision {name} there, which overwrites those changes.", waiting.message))
         });
-        let unlimited = self.active.filter(|run| run.status.waiting_on.reason == Reason::PodCanaryUnsupported);
-        let approve = unlimited.map(|run| {
-            let name = run.status.revision.with_version(&run.status.version);
-            Text(format!(
-                "Updates all pods to revision {name} in the clusters of this step that cannot have a pod canary."
-            ))
-        });
+        let approve = self.active.map(|run| Text(run.describe_approval(&rollout.runs)));
         json!({"Resume": resume, "Retry": retry, "Approve": approve})
     }
 }
