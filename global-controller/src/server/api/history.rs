@@ -4,8 +4,9 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use crds::{FullPayload, Revision, RolloutHistory};
-use rollout_core::RolloutState;
+use crds::{FullPayload, Revision, RolloutHistory, RunOutcome};
+use rollout_core::{RolloutState, RunHistoryEntry};
+use serde_json::{Value, json};
 
 use super::{RouteState, read_error_response};
 use crate::server::{ErrorResponse, rollout_uid};
@@ -15,13 +16,13 @@ use crate::status::history::to_api_run;
 pub(super) async fn get_history(
     State(RouteState { hub, mirror, .. }): State<RouteState>,
     Path(name): Path<String>,
-) -> Result<Json<RolloutHistory>, ErrorResponse> {
+) -> Result<Json<Value>, ErrorResponse> {
     let uid = rollout_uid(&hub, &name)?;
     let mirror = mirror.read();
     let stored = mirror.rollout(&uid);
     Ok(Json(stored.map_or_else(
-        || to_api_history(&RolloutState::new(&name.into(), &uid)),
-        |stored| to_api_history(&stored.state),
+        || build_history_page(&RolloutState::new(&name.into(), &uid)),
+        |stored| build_history_page(&stored.state),
     )))
 }
 
@@ -34,6 +35,30 @@ pub(super) async fn get_payload(
     let payload = payloads.get(&uid, &Revision(revision.clone().into())).await.map_err(read_error_response)?;
     let not_found = || (StatusCode::NOT_FOUND, format!("payload of revision {revision} not found"));
     payload.map(|full| Json((*full).clone())).ok_or_else(not_found)
+}
+
+/// Returns [`RolloutHistory`] with the fields for the dashboard.
+fn build_history_page(state: &RolloutState) -> Value {
+    let mut page = json!(to_api_history(state));
+    for (index, run) in state.history.runs.iter().enumerate() {
+        page["runs"][index]["mark"] = json!(find_mark(state, run));
+        page["runs"][index]["isRestorable"] = json!(is_restorable(state, &run.revision));
+    }
+    page
+}
+
+fn find_mark(state: &RolloutState, run: &RunHistoryEntry) -> Option<&'static str> {
+    if state.header.revisions.is_quarantined(&run.revision) {
+        return Some("quarantined");
+    }
+    let is_accepted = state.accepted_revision() == Some(&run.revision) && run.outcome == Some(RunOutcome::Succeeded);
+    is_accepted.then_some("accepted")
+}
+
+/// Returns whether the payload of a revision is known, and neither the latest run nor a run in progress has it.
+fn is_restorable(state: &RolloutState, revision: &Revision) -> bool {
+    let is_current = state.active_runs().chain(state.run()).any(|run| run.revision == *revision);
+    !is_current && state.history.payloads.contains_key(revision)
 }
 
 fn to_api_history(state: &RolloutState) -> RolloutHistory {
@@ -50,14 +75,26 @@ fn to_api_history(state: &RolloutState) -> RolloutHistory {
 
 #[cfg(test)]
 mod tests {
-    use crds::{Revision, RunOutcome};
-    use rollout_core::{RunHistoryEntry, RunNumber, Timestamp};
-    use serde_json::json;
+    use rollout_core::{RunNumber, RunPhase, Timestamp};
 
     use super::*;
+    use crate::testing::objects::pipeline_state;
 
     #[test]
-    fn history_is_serialized_with_rfc3339_times() {
+    fn revision_is_restorable_once_its_run_has_ended_and_is_not_the_latest() {
+        let mut state = pipeline_state(&[json!({}), json!({})]);
+        let earlier = state.runs[0].revision.clone();
+        state.runs[1].revision = Revision("7a".into());
+        assert!(!is_restorable(&state, &earlier));
+        state.runs[0].phase = RunPhase::Succeeded;
+        assert!(is_restorable(&state, &earlier));
+        assert!(!is_restorable(&state, &Revision("unknown".into())));
+        state.runs.truncate(1);
+        assert!(!is_restorable(&state, &earlier));
+    }
+
+    #[test]
+    fn history_has_rfc3339_times_and_marks() {
         let mut state = RolloutState::new(&"checkout".into(), "u");
         state.history.runs.push(RunHistoryEntry {
             number: RunNumber::new(2),
@@ -73,7 +110,7 @@ mod tests {
         });
         state.record_event(&Revision("7a".into()), rollout_core::RevisionEvent::Failed);
         assert_eq!(
-            json!(to_api_history(&state)),
+            build_history_page(&state),
             json!({
                 "rollout": "checkout",
                 "uid": "u",
@@ -81,6 +118,7 @@ mod tests {
                 "runs": [{
                     "run": 2, "revision": "7a", "startedAt": "2026-01-01T00:00:00Z", "finishedAt": "2026-01-01T00:01:00Z",
                     "outcome": "RolledBack", "reason": "1 member failed, 0 allowed",
+                    "mark": "quarantined", "isRestorable": false,
                 }],
                 "payloads": {},
             })

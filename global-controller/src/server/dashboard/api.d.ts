@@ -55,6 +55,12 @@ interface LadderStep {
   clusters: { name: string; state: string; pods: object[] }[];
 }
 
+/** The history of a rollout. See `api/history.rs`. */
+interface HistoryPage {
+  runs: { run: number; revision: string; mark: "accepted" | "quarantined" | null; isRestorable: boolean }[];
+  payloads: Record<string, { images?: Record<string, string>; objects?: object[] }>;
+}
+
 /** The elements of index.html that are more than an `HTMLElement` to the scripts. */
 interface ElementsById {
   "action-confirm": HTMLButtonElement;

@@ -149,9 +149,8 @@ async function loadHistory(rollout, list, key) {
   if (!list.dataset.shown?.startsWith(rollout.uid)) list.replaceChildren();
   list.dataset.shown = key;
   try {
-    const { runs, payloads, acceptedRevision, quarantinedRevisions } = await fetchJson(
-      `rollouts/${encodeURIComponent(name)}/history`,
-    );
+    /** @type {HistoryPage} */
+    const { runs, payloads } = await fetchJson(`rollouts/${encodeURIComponent(name)}/history`);
     if (list.dataset.shown !== key) return;
     const items = runs.reverse().map((run) => {
       const payload = payloads[run.revision];
@@ -159,12 +158,8 @@ async function loadHistory(rollout, list, key) {
         Object.values(payload?.images ?? {})
           .map((image) => image.split("/").at(-1))
           .join(", ") || objectCount(payload);
-      const isAccepted = run.revision === acceptedRevision && run.outcome === "Succeeded";
-      const mark = quarantinedRevisions.includes(run.revision) ? "quarantined" : isAccepted && "accepted";
-      const item = runListItem({ ...run, uid: rollout.uid, mark }, summary);
-      if (can("deploy") && payload && ![rollout, ...rollout.runs].some(({ revision }) => revision === run.revision)) {
-        item.append(button("Restore revision", () => confirmUndo(run)));
-      }
+      const item = runListItem({ ...run, uid: rollout.uid }, summary);
+      if (can("deploy") && run.isRestorable) item.append(button("Restore revision", () => confirmUndo(run)));
       return item;
     });
     const shown = new Set(runs.map(({ run }) => `${rollout.uid}/${run}`));
