@@ -9,7 +9,6 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::get;
-use crds::DecisionRecord;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
@@ -27,7 +26,7 @@ use crate::cache::Caches;
 use crate::common::fair_pool::NamedSemaphores;
 use crate::context::Context;
 use crate::server::gzip::SharedBody;
-use crate::server::view::judge_rounds;
+use crate::server::view::{judge_rounds, list_marks};
 use crate::server::{ErrorResponse, rollout_uid};
 use crate::status::history::run_details;
 
@@ -39,8 +38,6 @@ const MAX_CONCURRENT: usize = 2;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The approximate maximum number of points in a range.
 const MAX_POINTS: i64 = 60;
-/// The events that a chart marks.
-const MARKED_EVENTS: [&str; 3] = ["StepStarted", "RollbackStarted", "MemberRetryPlanned"];
 
 /// The kinds of data. They are requested apart, so that a slow Prometheus does not delay the recorded measurements.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Deserialize)]
@@ -145,21 +142,21 @@ impl Charts {
         receiver.map(move |result| result.unwrap_or_else(on_shutdown)).boxed().shared()
     }
 
-    /// Returns `rounds` and `decisions` as in [`crds::RunDetails`], without the parts that grow with the fleet.
+    /// Returns `rounds` and `marks` as on the run's page, without the parts that grow with the fleet.
     async fn read_measurements(&self, key: &Key) -> Result<Value, ErrorResponse> {
         let mut rounds = Vec::new();
-        let mut decisions = Vec::new();
+        let mut marks = Vec::new();
         for number in self.find_first_number(key).filter(|first| *first != key.run).into_iter().chain([key.run]) {
             let details = run_details(&self.caches.mirror, &self.store, &key.uid, number.get()).await;
             let Some(details) = details.map_err(read_error_response)? else { continue };
             rounds.extend(details.rounds);
-            decisions.extend(details.decisions.iter().filter_map(to_mark));
+            marks.extend(list_marks(&details.decisions));
         }
         for metric in rounds.iter_mut().flat_map(|round| round.metrics.values_mut()) {
             metric.keep_worst_members();
             metric.queries.clear();
         }
-        Ok(json!({"rounds": judge_rounds(&rounds), "decisions": decisions}))
+        Ok(json!({"rounds": judge_rounds(&rounds), "marks": marks}))
     }
 
     /// Returns one entry per query. It has no `points` if the query failed.
@@ -185,13 +182,6 @@ impl Charts {
         }
         json!(ranges)
     }
-}
-
-fn to_mark(decision: &DecisionRecord) -> Option<Value> {
-    let event = decision.events.iter().rfind(|event| MARKED_EVENTS.contains(&event.reason.as_str()))?;
-    Some(
-        json!({"at": decision.at, "stage": decision.stage, "step": decision.step, "events": [{"reason": event.reason}]}),
-    )
 }
 
 #[cfg(test)]

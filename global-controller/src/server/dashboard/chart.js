@@ -20,7 +20,8 @@ import {
 const MIN_MARGIN_SECONDS = 150;
 // A stage whose last measurement is this much older than that of another is no longer being measured.
 const CURRENT_MILLIS = 120_000;
-const MARKS = { RollbackStarted: "rollback", MemberRetryPlanned: "cluster failed" };
+// By the `reason` of a mark. Any other mark is labeled with its step.
+const MARK_LABELS = { RollbackStarted: "rollback", MemberRetryPlanned: "cluster failed" };
 // Maximum number of members listed per row of the table.
 const MAX_MEMBERS = 10;
 // Maximum number of clusters that a caption names as earlier at risk.
@@ -57,13 +58,13 @@ export function stepLabel(stage, step) {
   return step === 0 ? stage : `${stage}, step ${step}`;
 }
 
-// Draws one chart per metric and returns their number. `run` has the `rounds` and `decisions` of a run, its `version`, and may have
+// Draws one chart per metric and returns their number. `run` has the `rounds` and `marks` of a run, its `version`, and may have
 // `ranges` of the old version. Existing panels are updated in place, so that an expanded table stays expanded.
 export function drawCharts(parent, run) {
   const inputs = [parent, parent.clientWidth, ...Object.values(run)];
   if (inputs.length === drawn.length && inputs.every((input, index) => input === drawn[index])) return panels.size;
   drawn = inputs;
-  const { rounds = [], decisions = [], ranges = [] } = run;
+  const { rounds = [], marks = [], ranges = [] } = run;
   const names = [
     ...new Set([...rounds.flatMap((round) => Object.keys(round.metrics)), ...ranges.map(({ metric }) => metric)]),
   ];
@@ -75,10 +76,6 @@ export function drawCharts(parent, run) {
     panel.root.remove();
     panels.delete(name);
   }
-  const marks = decisions.flatMap(({ at, stage, step, events }) => {
-    const event = events.findLast(({ reason }) => MARKS[reason] || (reason === "StepStarted" && step > 0));
-    return event ? [{ at, label: MARKS[event.reason] ?? stepLabel(stage, step) }] : [];
-  });
   names.forEach((name, index) => {
     if (!panels.has(name)) panels.set(name, newPanel(name));
     const points = rounds
@@ -399,7 +396,8 @@ function markSteps(chart, marks, stroke) {
   context.lineWidth = devicePixelRatio / 2;
   context.setLineDash([]);
   let freeUntil = box.left + box.width;
-  for (const { at, label } of marks.toReversed()) {
+  for (const { at, stage, step, reason } of marks.toReversed()) {
+    const label = MARK_LABELS[reason] ?? stepLabel(stage, step);
     const x = Math.round(chart.valToPos(at / 1000, "x", true));
     if (x < box.left || x > box.left + box.width) continue;
     context.strokeRect(x, box.top, 0, box.height);

@@ -48,8 +48,6 @@ export const OUTCOME_TONES = {
   Reverted: "neutral",
   Abandoned: "neutral",
 };
-// Reasons of the events that a user causes.
-const USER_EVENTS = new Set(["Approved", "Aborted", "Expedited", "Retried", "Paused", "Resumed", "HubAccepted"]);
 // The icons and tones of the events about clusters that fall behind. The run continues, so none of them is an error.
 const DELAY_EVENTS = {
   MemberPostponed: STATES.postponed,
@@ -57,8 +55,6 @@ const DELAY_EVENTS = {
   MemberRetryStarted: STATES.retrying,
   MemberRetryPassed: STATES.updated,
 };
-// Reasons of the events that repeat the cause at the top of the page.
-const CAUSE_EVENTS = new Set(["RollbackStarted", "Quarantined"]);
 
 let timer = null;
 // The URL fragment and the response that the page currently shows.
@@ -229,7 +225,7 @@ function drawTimeline(segments, started, end) {
 }
 
 // Lists the events. Consecutive warnings with the same reason are collapsed under the first.
-function drawEvents({ decisions, reason: cause }, started) {
+function drawEvents({ decisions }, started) {
   const entries = [];
   for (const event of decisions.flatMap(({ at, by, events }) => events.map((one) => ({ at, by, ...one })))) {
     if (event.kind === "Warning" && event.reason === entries.at(-1)?.reason) entries.at(-1).repeats.push(event);
@@ -243,12 +239,12 @@ function drawEvents({ decisions, reason: cause }, started) {
   patch(
     byId("run-events"),
     ...entries.map((entry, index) => {
-      const { kind, reason, message, repeats } = entry;
+      const { kind, reason, role, message, repeats } = entry;
       const usual = kind === "Warning" ? STATES.atRisk : { icon: "·" };
       const { tone, icon: usualIcon } = DELAY_EVENTS[reason] ?? usual;
-      const icon = USER_EVENTS.has(reason) ? "☻" : usualIcon;
+      const icon = role === "userAction" ? "☻" : usualIcon;
       const title = sentenceCase(reason);
-      const text = cause && CAUSE_EVENTS.has(reason) ? [fold(`event ${index}`, title, [message])] : [message];
+      const text = role === "repeatedCause" ? [fold(`event ${index}`, title, [message])] : [message];
       const more = fold(
         `repeats ${index}`,
         `${repeats.length} more`,

@@ -28,7 +28,48 @@ pub(crate) fn build_run_page(details: &RunDetails) -> Value {
     let has_successor = run.outcome == Some(RunOutcome::Superseded);
     page["review"] = list_review_events(decisions, &run.revision.with_version(&run.info.version), has_successor);
     page["rounds"] = judge_rounds(&details.rounds);
+    page["marks"] = json!(list_marks(decisions));
+    for (index, decision) in decisions.iter().enumerate() {
+        for (position, event) in decision.events.iter().enumerate() {
+            page["decisions"][index]["events"][position]["role"] = json!(classify_event(&event.reason, &run.reason));
+        }
+    }
     page
+}
+
+/// Why the page of a run shows an Event differently from the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+enum EventRole {
+    UserAction,
+    /// The message repeats the cause at the top of the page.
+    RepeatedCause,
+}
+
+/// `cause` is the reason for the run's outcome. It is empty while the run is in progress.
+fn classify_event(reason: &str, cause: &str) -> Option<EventRole> {
+    match reason {
+        "Approved" | "Aborted" | "Expedited" | "Retried" | "Paused" | "Resumed" | "HubAccepted" => {
+            Some(EventRole::UserAction)
+        }
+        "RollbackStarted" | "Quarantined" if !cause.is_empty() => Some(EventRole::RepeatedCause),
+        _ => None,
+    }
+}
+
+/// Lists the times that a chart marks, at most one per decision.
+pub(crate) fn list_marks(decisions: &[DecisionRecord]) -> Vec<Value> {
+    decisions.iter().filter_map(to_mark).collect()
+}
+
+fn to_mark(decision: &DecisionRecord) -> Option<Value> {
+    let event = decision.events.iter().rfind(|event| match event.reason.as_str() {
+        "RollbackStarted" | "MemberRetryPlanned" => true,
+        // Step 0 is the approval before a stage, which updates no cluster.
+        "StepStarted" => decision.step > 0,
+        _ => false,
+    })?;
+    Some(json!({"at": decision.at, "stage": decision.stage, "step": decision.step, "reason": event.reason}))
 }
 
 fn is_window_open(decisions: &[DecisionRecord]) -> bool {
@@ -185,6 +226,21 @@ mod tests {
         };
         assert_eq!(list_messages(false), json!(["MemberUnhealthy", "GatePassed", "GateInconclusive"]));
         assert_eq!(list_messages(true), json!(["MemberUnhealthy", "GatePassed"]));
+    }
+
+    #[test]
+    fn event_repeats_the_cause_only_if_the_run_has_one() {
+        assert_eq!(classify_event("Quarantined", "1 cluster failed"), Some(EventRole::RepeatedCause));
+        assert_eq!(classify_event("Quarantined", ""), None);
+        assert_eq!(classify_event("Aborted", "aborted by alice"), Some(EventRole::UserAction));
+    }
+
+    #[test]
+    fn chart_marks_no_step_before_a_stage() {
+        let mut decisions = with_events(&[("Normal", "StepStarted"), ("Normal", "GatePassed")]);
+        assert!(list_marks(&decisions).is_empty());
+        decisions[0].step = 1;
+        assert_eq!(list_marks(&decisions), [json!({"at": 0, "stage": "", "step": 1, "reason": "StepStarted"})]);
     }
 
     #[test]
