@@ -132,12 +132,25 @@ fn find_obstacle(run: &Run, name: &MemberName, record: &MemberRecord, inputs: &I
     lacks_pods.then_some("it has no pods")
 }
 
+/// Returns the delayed members that the run waits for.
+///
+/// If prod is cordoned during its second update, it must still pass. Once its traffic is moved away too, nothing can be
+/// measured there. The run then continues without it, and its retry does not count as passed.
+pub(crate) fn list_awaited_members(view: RunView<'_>) -> Vec<&MemberName> {
+    let RunView { run, rollout: RolloutView { inputs, .. } } = view;
+    let is_drained = |name: &MemberName| {
+        let mut own = inputs.samples.iter().filter(|(key, _)| key.member.as_ref() == Some(name));
+        own.any(|(_, sample)| sample.history.analysis == run.analysis_id() && sample.history.finding.lacks_requests())
+    };
+    view.delayed().filter(|name| !(inputs.is_cordoned(name) && is_drained(name))).collect()
+}
+
 /// Returns the delayed members that have now passed a pause of their own.
 pub(crate) fn find_passed_members(view: RunView<'_>) -> BTreeSet<MemberName> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
     let mut unmeasured = BTreeSet::new();
     let mut ends = BTreeMap::new();
-    for (name, record) in view.delayed().filter_map(|name| state.members.get_key_value(name)) {
+    for (name, record) in list_awaited_members(view).into_iter().filter_map(|name| state.members.get_key_value(name)) {
         let Some(ends_at) = own_pause_end(run, name, record, inputs) else { continue };
         // `expedite` skips the pause. A member that has failed with this revision still needs a passing measurement.
         if run.stage().is_expedited && !record.attempt.has_failed_once() {

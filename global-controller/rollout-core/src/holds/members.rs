@@ -2,7 +2,7 @@
 
 use crds::RollbackMode;
 
-use crate::analysis::delayed::{Delay, describe_delay, may_still_fail};
+use crate::analysis::delayed::{Delay, describe_delay, list_awaited_members, may_still_fail};
 use crate::analysis::holds::GateHold;
 use crate::analysis::missing_series::describe_missing_series;
 use crate::analysis::warnings::describe_preflight;
@@ -164,20 +164,20 @@ pub(super) fn check_baselines(view: RunView<'_>) -> Result<(), WaitingOn> {
 /// Checks that no member has yet to pass its retry, that a step leaves at most a tenth of its wave behind, and a stage no member
 /// (rules 91 and 93).
 pub(super) fn check_delayed(view: RunView<'_>) -> Result<(), WaitingOn> {
-    let run = view.run;
-    let records = &view.rollout.state.members;
-    let has_failed = |name: &&MemberName| records.get(*name).is_some_and(|record| record.attempt.has_failed_once());
-    let retried: ShortList<_> = view.delayed().filter(has_failed).cloned().collect();
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let delayed = list_awaited_members(view);
+    let has_failed = |name: &&MemberName| state.members.get(*name).is_some_and(|one| one.attempt.has_failed_once());
+    let retried: ShortList<_> = delayed.iter().copied().filter(has_failed).cloned().collect();
     if !retried.is_empty() {
         return delay_reason(view, retried);
     }
-    let delayed = view.total().delayed;
     // Once prod has passed a pause, a second failure in staging could no longer reject the run (rule 83).
-    let is_in_stage = delayed == view.stage(run.stage_index).delayed;
-    if delayed == 0 || (delayed <= run.max_postponed() && is_in_stage && !run.is_past_steps()) {
+    let is_in_stage =
+        delayed.iter().all(|name| inputs.stage_of(run, name, state.members.get(*name)) == run.stage_index);
+    if delayed.is_empty() || (delayed.len() <= run.max_postponed() && is_in_stage && !run.is_past_steps()) {
         return Ok(());
     }
-    delay_reason(view, view.delayed().cloned().collect())
+    delay_reason(view, delayed.into_iter().cloned().collect())
 }
 
 /// Fails with the reason of the listed member that most needs a user.

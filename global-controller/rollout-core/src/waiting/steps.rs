@@ -4,6 +4,7 @@ use crds::ActionKind::{Abort, Resume, Retry};
 use crds::{ActionKind, NextStep, ReportOutcome, Revision, Verdict};
 
 use super::WaitingOn;
+use crate::analysis::delayed::Delay;
 use crate::analysis::holds::GateHold;
 use crate::analysis::{MissingSource, PreflightFinding, SourceKind};
 use crate::common::diagnosis::next_step;
@@ -221,9 +222,7 @@ impl Steps<'_> {
                 .advise("To measure only some workloads, list them in spec.analysis.successRate.workloads"),
             WaitingOn::CheckInconclusive { .. } => self.run_action("To restart the pause and its Jobs", Retry),
             WaitingOn::Delayed { delay, is_hold, members } if delay.is_baseline_failing || *is_hold => {
-                let steps = self.advise("Look for the cause on the cluster. The run continues by itself once the cluster meets the minimum");
-                let steps = if delay.is_baseline_failing { steps.run_action("If this revision is the fix", Resume) } else { steps };
-                steps.member_action("To continue without the cluster", CORDON, members.first.first())
+                self.for_delay(delay, members.first.first())
             }
             WaitingOn::Delayed { delay, .. } if delay.is_retry => self
                 .advise("No action is needed. A second failure on the cluster rejects the revision")
@@ -256,6 +255,21 @@ impl Steps<'_> {
             | WaitingOn::Gate { verdict: None | Some(Verdict::Pass), .. }
             | WaitingOn::Decision => self,
         }
+    }
+
+    fn for_delay(mut self, delay: &Delay, member: Option<&MemberName>) -> Self {
+        self = self.advise(
+            "Look for the cause on the cluster. The run continues by itself once the cluster meets the minimum",
+        );
+        if delay.is_baseline_failing {
+            self = self.run_action("If this revision is the fix", Resume);
+        } else if delay.is_retry {
+            // A cordon leaves the second update in place, and the run waits for it as long as it serves requests.
+            return self
+                .member_action("To continue without the cluster, move its traffic away. Afterward", CORDON, member)
+                .run_action("To roll back", Abort);
+        }
+        self.member_action("To continue without the cluster", CORDON, member)
     }
 
     fn for_drift(mut self, members: &[MemberProblem]) -> Self {

@@ -822,6 +822,18 @@ fn rule_92_cordon_ends_the_hold_for_a_silent_cluster() {
     assert_all(&sim, "done", "v2");
 }
 
+#[test]
+fn rule_93_retry_on_a_cordoned_cluster_passes_only_with_requests() {
+    for (load, passes) in [(usual(), 1), (Load::default(), 0)] {
+        let mut sim = after_burst();
+        sim.serve_until(HOUR, |sim| tag(sim, 1) == "v2", calm);
+        sim.cordon("m02", true);
+        let lines = serve_logged(&mut sim, 1500, |pods| if pods.member == "m02" { load } else { usual() });
+        assert_all(&sim, "done", "v2");
+        assert_eq!(events(&lines, "MemberRetryPassed").len(), passes);
+    }
+}
+
 /// Returns a load in which a migration has broken v1.
 fn migrated(pods: Pods<'_>) -> Load {
     usual().failing(if pods.tag == "v1" { 0.5 } else { 0.0 })

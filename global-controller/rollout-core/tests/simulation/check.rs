@@ -191,7 +191,9 @@ impl Simulation {
             let is_excused = has_majority
                 && sample.verdict != crds::Verdict::Fail
                 && (was_postponed || is_spike || (is_rate(key) && has_history(sample, "passedPause")));
-            assert!(passed || is_waived || is_excused, "advanced although {key} is {sample:?}");
+            let facts = key.member.as_ref().and_then(|member| self.members.get(member));
+            let is_drained = sample.verdict == crds::Verdict::NoData && facts.is_some_and(|facts| facts.cordoned);
+            assert!(passed || is_waived || is_excused || is_drained, "advanced although {key} is {sample:?}");
         }
     }
 
