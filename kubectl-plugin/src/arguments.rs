@@ -237,8 +237,8 @@ pub(crate) enum Command {
   kubectl clusterrollout render kyverno --chart kyverno/kyverno -n kyverno --stages env=staging,prod \\
     --push oci://registry.example.com/platform/kyverno --no-analysis
 
-  # Update one pod, then 10%, 50% and all of the clusters, and check the success rate for 10 minutes each time
-  kubectl clusterrollout render checkout -k overlays/prod -l env=prod --steps 10:pods=1,10,50 --soak 10m
+  # Update one pod in 10% of the clusters, then all pods in those clusters, then 50% of the clusters, then the rest
+  kubectl clusterrollout render checkout -k overlays/prod -l env=prod --steps 10:5m:pods=1,10:5m,50:10m
 
   # Use other values in production than on all other clusters
   kubectl clusterrollout render checkout --chart ./chart -n shop --stages env=staging,prod \\
