@@ -32,19 +32,41 @@ pub enum EndedBy {
     Dependency,
 }
 
+/// Who may read the message of a wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Disclosure {
+    /// The receivers of the rollout's notifications may.
+    Public,
+    /// The message can name the rollouts or namespaces of other teams, so a notification has only the reason.
+    Confidential,
+}
+
+/// What one `resume` releases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ResumeScope {
+    /// The run that the action names.
+    Run,
+    /// All runs of the rollout.
+    Rollout,
+}
+
 /// A row of the table of waiting reasons.
 #[derive(Clone, Copy)]
 struct Row {
     kind: WaitKind,
     ended_by: EndedBy,
+    disclosure: Disclosure,
     title: &'static str,
-    resume: &'static [&'static str],
+    resume: &'static [(ResumeScope, &'static str)],
 }
 
 /// Defines [`Reason`], so that the name of each variant is also its serialized form.
 macro_rules! reasons {
     (
-        waiting { $($name:ident: $kind:ident, $ended_by:ident, $title:literal $(, resume: $resume:literal)?;)* }
+        waiting {
+            $($name:ident: $kind:ident, $ended_by:ident, $disclosure:ident, $title:literal
+                $(, resume $scope:ident: $resume:literal)?;)*
+        }
         other { $($other:ident,)* }
     ) => {
         /// A waiting reason, or the reason of a condition or an Event. `docs/troubleshooting/waiting-reasons.md`
@@ -83,8 +105,9 @@ macro_rules! reasons {
                     $(Self::$name => Some(Row {
                         kind: WaitKind::$kind,
                         ended_by: EndedBy::$ended_by,
+                        disclosure: Disclosure::$disclosure,
                         title: $title,
-                        resume: &[$($resume)?],
+                        resume: &[$((ResumeScope::$scope, $resume))?],
                     }),)*
                     $(Self::$other)|* | Self::Other(_) => None,
                 }
@@ -94,110 +117,111 @@ macro_rules! reasons {
 }
 
 reasons! {
-    // Name: WaitKind, EndedBy, title on the dashboard. If `resume` ends the wait, the row also says what that accepts.
+    // Name: WaitKind, EndedBy, Disclosure, title on the dashboard. If `resume` ends the wait, the row also has its
+    // ResumeScope, and says what the user accepts.
     waiting {
         // Normal progress.
-        Pause: Routine, Itself, "Waiting for the step to end";
-        Soak: Routine, Itself, "Soak after the last step";
-        StageBusy: Delay, Itself, "Waiting for the stage to be free";
-        WindowClosed: Delay, Itself, "Waiting for a deployment window";
-        Frozen: Delay, Itself, "Updates frozen";
-        Measurement: Routine, Itself, "Waiting for measurements";
-        Observation: Routine, Itself, "Waiting for clusters to report their state";
-        MemberHealth: Routine, Itself, "Waiting for clusters to become healthy";
-        MemberDisrupted: Delay, Itself, "Waiting for pods after scaling or replacement";
-        MemberUnhealthy: Delay, Itself, "Cluster no longer healthy";
-        Deferred: Idle, Itself, "Update deferred";
-        MemberRollback: Delay, Itself, "Rolling back a cluster";
-        MemberRetry: Delay, Itself, "Retrying a cluster";
-        BaselineFailing: Delay, Itself, "Cluster is failing without the release",
-            resume: "Updates the clusters that are already failing, for the rest of this run. They must meet the minimum with this revision.";
-        Rollback: Delay, Itself, "Rolling back";
-        Withdrawal: Delay, Itself, "Withdrawing assignments";
-        DependencyNotReady: Delay, Dependency, "Waiting for a dependency";
-        Decision: Routine, Itself, "Waiting for the controller";
+        Pause: Routine, Itself, Public, "Waiting for the step to end";
+        Soak: Routine, Itself, Public, "Soak after the last step";
+        StageBusy: Delay, Itself, Public, "Waiting for the stage to be free";
+        WindowClosed: Delay, Itself, Public, "Waiting for a deployment window";
+        Frozen: Delay, Itself, Public, "Updates frozen";
+        Measurement: Routine, Itself, Public, "Waiting for measurements";
+        Observation: Routine, Itself, Public, "Waiting for clusters to report their state";
+        MemberHealth: Routine, Itself, Public, "Waiting for clusters to become healthy";
+        MemberDisrupted: Delay, Itself, Public, "Waiting for pods after scaling or replacement";
+        MemberUnhealthy: Delay, Itself, Public, "Cluster no longer healthy";
+        Deferred: Idle, Itself, Public, "Update deferred";
+        MemberRollback: Delay, Itself, Public, "Rolling back a cluster";
+        MemberRetry: Delay, Itself, Public, "Retrying a cluster";
+        BaselineFailing: Delay, Itself, Public, "Cluster is failing without the release",
+            resume Run: "Updates the clusters that are already failing, for the rest of this run. They must meet the minimum with this revision.";
+        Rollback: Delay, Itself, Public, "Rolling back";
+        Withdrawal: Delay, Itself, Public, "Withdrawing assignments";
+        DependencyNotReady: Delay, Dependency, Public, "Waiting for a dependency";
+        Decision: Routine, Itself, Public, "Waiting for the controller";
 
         // Waiting for a user.
-        Approval: Idle, User, "Waiting for approval";
-        Paused: Idle, User, "Paused by a user";
-        NoPayload: Idle, User, "Nothing to roll out";
-        NoMembersSelected: Idle, OtherObject, "No clusters selected";
+        Approval: Idle, User, Public, "Waiting for approval";
+        Paused: Idle, User, Public, "Paused by a user";
+        NoPayload: Idle, User, Public, "Nothing to roll out";
+        NoMembersSelected: Idle, OtherObject, Public, "No clusters selected";
 
         // On hold: the spec.
-        Invalid: InvalidSpec, User, "Invalid spec";
-        StrategyMissing: Hold, OtherObject, "Strategy not found";
-        StrategyInvalid: InvalidSpec, OtherObject, "Invalid strategy";
-        StrategyNotAllowed: Hold, OtherObject, "Strategy not allowed";
-        ArtifactUnavailable: Hold, Itself, "Artifact unavailable";
-        TargetMissing: Hold, OtherObject, "Target cluster not found";
-        VariantMissing: Hold, OtherObject, "Cluster matches no variant";
-        Conflicted: Hold, OtherObject, "Conflict with another rollout";
-        Quarantined: Hold, User, "Revision quarantined";
-        RetryRequired: Hold, User, "Rolled back, but the cause may be elsewhere";
-        StageEmpty: Hold, OtherObject, "Stage has no clusters";
-        DependencyMissing: Hold, Dependency, "Dependency not found";
-        DependencyCycle: Hold, OtherObject, "Dependency cycle";
+        Invalid: InvalidSpec, User, Public, "Invalid spec";
+        StrategyMissing: Hold, OtherObject, Public, "Strategy not found";
+        StrategyInvalid: InvalidSpec, OtherObject, Public, "Invalid strategy";
+        StrategyNotAllowed: Hold, OtherObject, Public, "Strategy not allowed";
+        ArtifactUnavailable: Hold, Itself, Public, "Artifact unavailable";
+        TargetMissing: Hold, OtherObject, Public, "Target cluster not found";
+        VariantMissing: Hold, OtherObject, Public, "Cluster matches no variant";
+        Conflicted: Hold, OtherObject, Confidential, "Conflict with another rollout";
+        Quarantined: Hold, User, Public, "Revision quarantined";
+        RetryRequired: Hold, User, Public, "Rolled back, but the cause may be elsewhere";
+        StageEmpty: Hold, OtherObject, Public, "Stage has no clusters";
+        DependencyMissing: Hold, Dependency, Public, "Dependency not found";
+        DependencyCycle: Hold, OtherObject, Confidential, "Dependency cycle";
 
         // On hold: member clusters.
-        WorkloadMissing: Hold, User, "Workload missing";
-        Rejected: Hold, User, "Change rejected";
-        ManagedByGitOps: Hold, User, "Workload managed by GitOps";
-        ManualUndo: Hold, User, "Update undone manually",
-            resume: "Applies the revision again to the clusters where it was undone.";
-        Drifted: Hold, User, "Drift is not repaired";
+        WorkloadMissing: Hold, User, Public, "Workload missing";
+        Rejected: Hold, User, Public, "Change rejected";
+        ManagedByGitOps: Hold, User, Public, "Workload managed by GitOps";
+        ManualUndo: Hold, User, Public, "Update undone manually",
+            resume Run: "Applies the revision again to the clusters where it was undone.";
+        Drifted: Hold, User, Public, "Drift is not repaired";
         // Some causes need a user, but a slow update under Argo CD or Flux, or a timed pause of Argo Rollouts, just ends.
-        UpdateBlocked: Hold, Itself, "Update blocked";
-        RollbackBlocked: Hold, User, "Rollback would fail",
-            resume: "Continues the run. A rollback will leave behind any changes that cannot be reverted.";
-        AgentTooOld: Hold, User, "Agent too old";
-        ClusterMismatch: Hold, User, "Wrong or duplicate cluster";
-        Cordoned: Hold, OtherObject, "Clusters cordoned";
-        MemberUnreachable: Hold, Itself, "Cluster unreachable";
+        UpdateBlocked: Hold, Itself, Public, "Update blocked";
+        RollbackBlocked: Hold, User, Public, "Rollback would fail",
+            resume Run: "Continues the run. A rollback will leave behind any changes that cannot be reverted.";
+        AgentTooOld: Hold, User, Public, "Agent too old";
+        ClusterMismatch: Hold, User, Public, "Wrong or duplicate cluster";
+        Cordoned: Hold, OtherObject, Public, "Clusters cordoned";
+        MemberUnreachable: Hold, Itself, Public, "Cluster unreachable";
 
         // On hold: failures.
-        ProgressDeadlineExceeded: Hold, User, "Progress deadline exceeded";
-        MemberFailed: Hold, User, "Cluster failed";
-        CatchUpHeld: Hold, User, "Catch-up on hold";
-        DependencyFailed: Hold, Dependency, "Dependency failed";
-        DegradedAfterSuccess: Hold, Itself, "Degraded after success";
-        RollbackIncomplete: Hold, Itself, "Rollback incomplete";
-        EarlierRevisionRejected: Hold, User, "Earlier revision rejected",
-            resume: "Resumes the revisions that may have the same defect as a rejected one. Their rolled-back images are allowed again.";
-        StageFailed: Hold, User, "Accepted revision failed on further clusters";
+        ProgressDeadlineExceeded: Hold, User, Public, "Progress deadline exceeded";
+        MemberFailed: Hold, User, Public, "Cluster failed";
+        CatchUpHeld: Hold, User, Public, "Catch-up on hold";
+        DependencyFailed: Hold, Dependency, Public, "Dependency failed";
+        DegradedAfterSuccess: Hold, Itself, Public, "Degraded after success";
+        RollbackIncomplete: Hold, Itself, Public, "Rollback incomplete";
+        EarlierRevisionRejected: Hold, User, Public, "Earlier revision rejected",
+            resume Rollout: "Resumes the revisions that may have the same defect as a rejected one. Their rolled-back images are allowed again.";
+        StageFailed: Hold, User, Public, "Accepted revision failed on further clusters";
 
         // On hold: metric analysis.
-        GateNoData: Hold, Itself, "Gate has no data";
-        GateInconclusive: Hold, Itself, "Gate inconclusive";
-        NoRequestMetrics: Hold, User, "No request metrics",
-            resume: "Updates the first clusters although the workload has no request metrics. The gate passes only if this revision adds them.";
-        UnchangedClustersFailing: Hold, Itself, "Clusters without the release are failing",
-            resume: "Continues the run, and updates the failing clusters too. They must meet the minimum with this revision.";
-        TrafficDropped: Hold, Itself, "Traffic dropped",
-            resume: "Accepts that the clusters that are updated so far have less traffic than before. Errors still fail the run.";
-        PodCanaryUnsupported: Hold, User, "Pod canary not possible",
-            resume: "Updates all pods of the clusters that cannot have a pod canary.";
-        PodCanaryNoTraffic: Hold, Itself, "Too few requests reach the canary pods",
-            resume: "Continues although too few requests reach the canary pods. Errors still fail the run.";
-        SlowerThanBaseline: Hold, Itself, "Slower than before",
-            resume: "Accepts that the clusters that are updated so far are slower than before. Errors still fail the run.";
-        EarlierStageFailing: Hold, Itself, "Earlier stage failing",
-            resume: "Continues the run, and ignores failures that only earlier stages show.";
-        GateFailed: Hold, User, "Gate failed";
-        PlaceholderUnresolved: Hold, User, "A variable or query placeholder has no value";
-        QueryRejected: Hold, User, "Metric rejected in the preflight";
-        SourceUnreachable: Hold, Itself, "Source unreachable in the preflight";
-        SourceMissing: Hold, User, "Analysis source not configured";
-        SourceNotAllowed: Hold, User, "Analysis source not allowed";
-        TemplateMissing: Hold, OtherObject, "Analysis template not found";
-        TemplateInvalid: Hold, OtherObject, "Invalid analysis template or argument";
+        GateNoData: Hold, Itself, Public, "Gate has no data";
+        GateInconclusive: Hold, Itself, Public, "Gate inconclusive";
+        NoRequestMetrics: Hold, User, Public, "No request metrics",
+            resume Run: "Updates the first clusters although the workload has no request metrics. The gate passes only if this revision adds them.";
+        UnchangedClustersFailing: Hold, Itself, Public, "Clusters without the release are failing",
+            resume Run: "Continues the run, and updates the failing clusters too. They must meet the minimum with this revision.";
+        TrafficDropped: Hold, Itself, Public, "Traffic dropped",
+            resume Run: "Accepts that the clusters that are updated so far have less traffic than before. Errors still fail the run.";
+        PodCanaryUnsupported: Hold, User, Public, "Pod canary not possible",
+            resume Run: "Updates all pods of the clusters that cannot have a pod canary.";
+        PodCanaryNoTraffic: Hold, Itself, Public, "Too few requests reach the canary pods",
+            resume Run: "Continues although too few requests reach the canary pods. Errors still fail the run.";
+        SlowerThanBaseline: Hold, Itself, Public, "Slower than before",
+            resume Run: "Accepts that the clusters that are updated so far are slower than before. Errors still fail the run.";
+        EarlierStageFailing: Hold, Itself, Public, "Earlier stage failing",
+            resume Run: "Continues the run, and ignores failures that only earlier stages show.";
+        GateFailed: Hold, User, Public, "Gate failed";
+        PlaceholderUnresolved: Hold, User, Public, "A variable or query placeholder has no value";
+        QueryRejected: Hold, User, Public, "Metric rejected in the preflight";
+        SourceUnreachable: Hold, Itself, Public, "Source unreachable in the preflight";
+        SourceMissing: Hold, User, Public, "Analysis source not configured";
+        SourceNotAllowed: Hold, User, Confidential, "Analysis source not allowed";
+        TemplateMissing: Hold, OtherObject, Public, "Analysis template not found";
+        TemplateInvalid: Hold, OtherObject, Public, "Invalid analysis template or argument";
 
         // On hold: the hub and the store.
-        PolicyUnreadable: Hold, OtherObject, "Policy cannot be read";
-        HubUnreachable: Hold, Itself, "Hub unreachable";
-        HubRestored: Hold, User, "Hub restored from a backup";
-        RolloutMissing: Hold, Itself, "Rollout missing from the hub";
-        StoreRebuilt: Hold, User, "Controller store rebuilt",
-            resume: "Resumes the run that was recovered after the controller's store was lost.";
+        PolicyUnreadable: Hold, OtherObject, Public, "Policy cannot be read";
+        HubUnreachable: Hold, Itself, Public, "Hub unreachable";
+        HubRestored: Hold, User, Confidential, "Hub restored from a backup";
+        RolloutMissing: Hold, Itself, Public, "Rollout missing from the hub";
+        StoreRebuilt: Hold, User, Public, "Controller store rebuilt",
+            resume Rollout: "Resumes the run that was recovered after the controller's store was lost.";
     }
 
     other {
@@ -238,7 +262,17 @@ impl Reason {
 
     /// Returns what a user accepts by resuming, or `None` if a resume does not end the wait.
     pub fn resume_effect(&self) -> Option<&'static str> {
-        self.row()?.resume.first().copied()
+        self.row()?.resume.first().map(|(_, effect)| *effect)
+    }
+
+    /// Returns whether one resume ends the wait for all runs, so that a user need not choose a run.
+    pub fn is_resumed_for_all_runs(&self) -> bool {
+        self.row().is_some_and(|row| matches!(row.resume, [(ResumeScope::Rollout, _)]))
+    }
+
+    /// Returns whether the message can name the rollouts or namespaces of other teams.
+    pub fn is_confidential(&self) -> bool {
+        self.row().is_some_and(|row| row.disclosure == Disclosure::Confidential)
     }
 
     /// Returns whether the reason puts a rollout on hold.

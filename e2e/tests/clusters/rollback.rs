@@ -44,7 +44,7 @@ async fn same_payload_stays_quarantined(playground: &Playground) {
             .waiting_on
             .unwrap()
             .message_with_steps()
-            .contains("is quarantined. To retry, run: kubectl clusterrollout retry")
+            .contains("is quarantined. Apply a fix or, to retry, run: kubectl clusterrollout retry")
     );
     apply(playground, &checkout(V3, 1)).await;
     let done = wait_for_phase(playground, "checkout", Phase::Succeeded).await;

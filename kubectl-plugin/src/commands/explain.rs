@@ -197,13 +197,9 @@ fn is_waiting_on(status: &ClusterScopeRolloutStatus, reason: &Reason) -> bool {
 /// Returns the controller's next steps for the rollout and its runs. In a pipeline, each names its run's version.
 pub(super) fn required_steps(name: &str, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
     let mut steps = Vec::new();
-    let is_quarantined = is_waiting_on(status, &Reason::Quarantined);
-    if status.phase == Some(Phase::RolledBack) && (is_quarantined || is_waiting_on(status, &Reason::RetryRequired)) {
+    if status.phase == Some(Phase::RolledBack) && status.waiting_on.as_ref().is_some_and(|one| one.reason.is_hold()) {
         let command = format!("kubectl clusterrollout history {name} --run {}", status.run);
         steps.push(command_step("To see the evidence, run".into(), command));
-        if is_quarantined {
-            steps.push(NextStep { description: "Apply a fix, or revert the change".into(), command: None });
-        }
     }
     let mut seen = BTreeSet::new();
     for waiting in all_waits(status) {
@@ -353,8 +349,7 @@ mod tests {
             "checkout: RolledBack, run 2, 0/4 updated (4 healthy at ab12cd3)\n\
              Waiting:   Quarantined: details\n\
              Actions:   Retry\n\
-             Next:      To see the evidence, run: kubectl clusterrollout history checkout --run 2\n\
-             Next:      Apply a fix, or revert the change.\n"
+             Next:      To see the evidence, run: kubectl clusterrollout history checkout --run 2\n"
         );
     }
 

@@ -19,9 +19,7 @@ pub fn runs_with_action(status: &ClusterScopeRolloutStatus, action: ActionKind) 
 pub fn shared_hold(status: &ClusterScopeRolloutStatus) -> Option<&Reason> {
     let waits = status.waiting_on.iter().chain(status.runs.iter().map(|run| &run.waiting_on));
     let mut reasons = waits.map(|waiting| &waiting.reason);
-    if let Some(reason) =
-        reasons.find(|reason| matches!(reason, Reason::StoreRebuilt | Reason::EarlierRevisionRejected))
-    {
+    if let Some(reason) = reasons.find(|reason| reason.is_resumed_for_all_runs()) {
         return Some(reason);
     }
     // While the rejected revision is rolling back, the held runs name that rollback instead.

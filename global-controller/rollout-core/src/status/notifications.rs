@@ -14,9 +14,6 @@ use crate::waiting::PayloadDescription;
 
 /// A hold that returns within this time after it ended is flapping, and is not reported again.
 const FLAPPING_PERIOD: TimeDelta = TimeDelta::from_mins(10);
-/// The holds whose message can name the rollouts or namespaces of other teams.
-const CONFIDENTIAL_HOLDS: [Reason; 4] =
-    [Reason::Conflicted, Reason::DependencyCycle, Reason::HubRestored, Reason::SourceNotAllowed];
 /// Maximum length of a payload's description, which is one line in a chat.
 const MAX_PAYLOAD_CHARS: usize = 256;
 
@@ -199,7 +196,7 @@ fn report_hold(RaisedAlert { key, .. }: &RaisedAlert, decision: &Decision) -> Op
         AlertKind::GateFailed if run?.is_progressing() => Reason::GateFailed,
         _ => return None,
     };
-    let event = events(decision).rfind(|event| event.reason == reason && !CONFIDENTIAL_HOLDS.contains(&reason));
+    let event = events(decision).rfind(|event| event.reason == reason && !reason.is_confidential());
     let mut message = event.map_or_else(|| format!("On hold: {reason}"), |event| event.message.clone());
     // The explain command needs the rollout object.
     if reason != Reason::RolloutMissing {

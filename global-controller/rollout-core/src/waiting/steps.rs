@@ -152,7 +152,7 @@ impl Steps<'_> {
                 .show_changes(member.as_ref())
                 .rollout_action("If the revision is not the cause", "kubectl clusterrollout retry NAME --reason REASON"),
             WaitingOn::NeedsRetry { member, .. } => self
-                .rollout_action("To retry", "kubectl clusterrollout retry NAME --reason REASON")
+                .rollout_action("Apply a fix or, to retry", "kubectl clusterrollout retry NAME --reason REASON")
                 .show_changes(member.as_ref()),
             WaitingOn::CatchUpHeld { is_latest_run: true, .. } => {
                 self.rollout_action("To retry", "kubectl clusterrollout retry NAME --reason REASON")
