@@ -15,4 +15,4 @@ spec:
       steps:
       - {setWeight: 10, pods: 1, pause: 5m}  # 10% of the clusters, one pod in each
       - {setWeight: 10, pause: 5m}           # the same clusters, all their pods
-      - {setWeight: 50, pause: 5m}           # 50% of the clusters, and then the rest
+      - {setWeight: 50, pause: 5m}           # 50% of the clusters; the rest follow, and are checked too
