@@ -286,7 +286,7 @@ impl Oracle {
                 Harm::Errors => false,
                 // Beside a canary that serves, a late hang of the old pods shows only on the unchanged clusters.
                 Harm::Hang => unchanged.peek().is_some() && unchanged.all(|cluster| cluster.is_cordoned),
-                // If the baseline had spikes, a calm minute of a slow release is within the limit.
+                // If the baseline had spikes, a calm minute of a slow release is within the limit. See SEED=11, scenarios 2503 and 3153.
                 Harm::Slowness => self.has_spikes,
             }
     }
