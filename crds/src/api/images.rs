@@ -44,7 +44,7 @@ pub struct WorkloadTotals {
     /// The workload, with the pods of all these clusters.
     #[serde(flatten)]
     pub workload: WorkloadSummary,
-    /// The version of the manifests or fields, which tells apart revisions with the same images. Unset if it is unknown, or
+    /// The version of the manifests or fields, which distinguishes revisions with the same images. Unset if it is unknown, or
     /// if the rollout sets only images.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
