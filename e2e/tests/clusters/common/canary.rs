@@ -4,7 +4,7 @@ use std::path::Path;
 
 use e2e::playground::Options;
 
-use super::{CANARY, Fleet, MARS, WEST, rollout, start_fleet};
+use super::{BAD, CANARY, Fleet, MARS, WEST, rollout, start_fleet};
 
 /// Starts a fleet with the three members and three controllers.
 pub async fn fleet(dir: &Path) -> Fleet {
@@ -15,6 +15,9 @@ pub async fn fleet(dir: &Path) -> Fleet {
 pub fn checkout(image: &str, pause: u32) -> String {
     let targets = format!("targetClusters: [{CANARY}, {WEST}, {MARS}]");
     let steps = format!("[{{setWeight: 10, pause: {pause}}}]");
-    let strategy = format!("{{progressDeadlineSeconds: 10, minReadySeconds: 0, canary: {{steps: {steps}, soak: 1}}}}");
+    // The short deadline only serves to fail quickly. On a busy machine, a good image would miss it.
+    let deadline = if image == BAD { 10 } else { 600 };
+    let strategy =
+        format!("{{progressDeadlineSeconds: {deadline}, minReadySeconds: 0, canary: {{steps: {steps}, soak: 1}}}}");
     rollout("checkout", &targets, image, &strategy)
 }
