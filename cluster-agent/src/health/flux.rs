@@ -210,7 +210,7 @@ pub(super) fn is_behind(object: &Value, artifact: Artifact) -> bool {
         |kind| condition(object, kind).filter(|one| one.generation == object["metadata"]["generation"].as_i64());
     let is_applied = match current("Ready").map_or("", |ready| ready.reason) {
         "HealthCheckFailed" => true,
-        "InstallFailed" | "UpgradeFailed" => has_timed_out(object),
+        "InstallFailed" | "UpgradeFailed" => has_timed_out(object) && !is_remediating(object),
         "DependencyNotReady" => {
             string_at(object, "/status/lastAppliedRevision") == attempted
                 || object["status"]["lastAttemptedGeneration"] == object["metadata"]["generation"]
@@ -218,6 +218,12 @@ pub(super) fn is_behind(object: &Value, artifact: Artifact) -> bool {
         _ => current("Healthy").is_some_and(|check| check.status == "Unknown" && check.message.contains(attempted)),
     };
     artifact == Artifact::Pending || !is_applied
+}
+
+/// Returns true while Helm removes a failed release. Meanwhile, `Ready` keeps the reason of that failure.
+fn is_remediating(release: &Value) -> bool {
+    let action = condition(release, "Reconciling").map_or("", |reconciling| reconciling.message);
+    ["Running 'rollback'", "Running 'uninstall'"].iter().any(|text| action.starts_with(text))
 }
 
 /// Returns true if Flux has failed a release because of its workloads. A Kustomization retries after a mere timeout.
@@ -244,10 +250,7 @@ pub(super) fn consumers_await_pods(source: &Value, consumers: &[Value]) -> bool 
 fn has_timed_out(release: &Value) -> bool {
     // A missing chart leaves `Released` as it was.
     let reasons = ["InstallFailed", "UpgradeFailed", "RollbackSucceeded", "RollbackFailed"];
-    let Some(ready) = condition(release, "Ready") else { return false };
-    let is_remediating =
-        ["Running 'rollback'", "Running 'uninstall'"].iter().any(|text| ready.message.starts_with(text));
-    if !reasons.contains(&ready.reason) && !is_remediating {
+    if !condition(release, "Ready").is_some_and(|ready| reasons.contains(&ready.reason)) {
         return false;
     }
     // A wrong template and a hanging hook have the same reason, so only the message distinguishes them.

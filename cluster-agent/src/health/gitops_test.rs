@@ -52,6 +52,22 @@ fn rule_86_application_is_behind_until_it_has_synced_its_revision() {
 }
 
 #[test]
+fn rule_86_helm_release_is_behind_while_helm_rolls_it_back() {
+    let failure = |kind| {
+        json!({"type": kind, "status": "False", "reason": "UpgradeFailed", "observedGeneration": 1,
+               "message": "timeout waiting for: [DaemonSet/shop/probe status: 'InProgress']"})
+    };
+    for (action, is_behind) in [("Running 'rollback' action", true), ("Running 'upgrade' action", false)] {
+        let reconciling = json!({"type": "Reconciling", "status": "True", "message": action, "observedGeneration": 1});
+        let conditions = [reconciling, failure("Ready"), failure("Released")];
+        let status = json!({"lastAttemptedRevision": "2.0.0", "conditions": conditions});
+        let release = json!({"kind": "HelmRelease", "metadata": {"generation": 1}, "status": status});
+        assert_eq!(flux::is_behind(&release, flux::Artifact::Attempted), is_behind, "{action}");
+        assert!(flux::has_failed_workload(&release));
+    }
+}
+
+#[test]
 fn rule_86_kustomization_is_behind_until_it_checks_the_health_of_its_revision() {
     for (kind, status, reason, message, generation, is_behind) in [
         ("Healthy", "Unknown", "Progressing", "Running health checks for revision v1@sha", 2, false),
