@@ -11,7 +11,7 @@ use e2e::playground::fakes::Behavior;
 use e2e::playground::{ALL_MEMBERS, Rule};
 use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::fleet::Fleet;
@@ -80,9 +80,10 @@ async fn release(fleet: &Fleet, index: usize, version: &str) -> Result<()> {
 }
 
 /// Stands in for a Prometheus that has every service on every member. A real one evaluates each distinct query once, for
-/// [`RECORDED_WORKLOAD`] and at a fixed time.
+/// [`RECORDED_WORKLOAD`] and at a fixed time. The data always appears as fresh as it was at that time.
 struct FakeSource {
-    time: String,
+    /// The fixed time, in seconds since the epoch.
+    time: f64,
     answers: Mutex<Answers>,
     queries: AtomicUsize,
 }
@@ -96,14 +97,26 @@ impl FakeSource {
         let healthy = Rule { rps: Some(1000.0), error_permille: Some(0.0), ..Rule::NONE };
         fleet.playground.set_traffic_rules(&[(ALL_MEMBERS, healthy)])?;
         sleep(RECORDING).await;
-        let time = (jiff::Timestamp::now().as_second() - 1).to_string();
+        let time = (jiff::Timestamp::now().as_second() - 1) as f64;
         fleet.playground.set_traffic_rules(&[(ALL_MEMBERS, Rule { silent: Some(true), ..Rule::NONE })])?;
         Ok(Self { time, answers: Mutex::default(), queries: AtomicUsize::new(0) })
     }
 
     async fn answer(self: Arc<Self>, upstream: Upstream, query: Query) -> HttpResponse {
         self.queries.fetch_add(1, Ordering::Relaxed);
-        let query = Query { time: self.time.clone(), text: rename_services(&query.text) };
+        let (status, body) = self.evaluate(&upstream, &query.text).await;
+        // The gate waits for data that ends before the time that it measures (rule 95).
+        if query.text.contains("timestamp(")
+            && let Ok(time) = query.time.parse::<f64>()
+            && let Some(shifted) = add_to_values(&body, time - self.time)
+        {
+            return (status, shifted);
+        }
+        (status, body)
+    }
+
+    async fn evaluate(&self, upstream: &Upstream, text: &str) -> HttpResponse {
+        let query = Query { time: self.time.to_string(), text: rename_services(text) };
         if let Some(known) = self.answers.lock().by_query.get(&query.text) {
             return known.clone();
         }
@@ -130,6 +143,17 @@ impl Answers {
     }
 }
 
+/// Adds to each value in the response to an instant query. Returns `None` if the response is not a vector.
+fn add_to_values(body: &str, addend: f64) -> Option<String> {
+    let mut response: Value = serde_json::from_str(body).ok()?;
+    for series in response.pointer_mut("/data/result")?.as_array_mut()? {
+        let value = series.pointer_mut("/value/1")?;
+        let number: f64 = value.as_str()?.parse().ok()?;
+        *value = (number + addend).to_string().into();
+    }
+    Some(response.to_string())
+}
+
 /// Replaces the name of every service in a query with [`RECORDED_WORKLOAD`].
 fn rename_services(query: &str) -> String {
     let mut parts = query.split(SERVICE_PREFIX);
@@ -152,5 +176,13 @@ mod tests {
         answers.bytes = MAX_ANSWER_BYTES;
         answers.insert("new".to_owned(), HttpResponse::default());
         assert_eq!((answers.by_query.len(), answers.bytes), (1, 3));
+    }
+
+    #[test]
+    fn sample_times_move_with_the_query() {
+        let vector = |time: &str| json!({"data": {"result": [{"metric": {"cluster": "a"}, "value": [1000, time]}]}});
+        let shifted = add_to_values(&vector("998.5").to_string(), 60.0);
+        assert_eq!(shifted, Some(vector("1058.5").to_string()));
+        assert_eq!(add_to_values(r#"{"status": "error"}"#, 60.0), None);
     }
 }
