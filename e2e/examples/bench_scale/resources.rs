@@ -20,8 +20,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Estimates the peak memory of all processes, in MiB.
 ///
-/// The terms are rounded up from two measurements: 3 GiB in all for 300 gated rollouts on 100 of 1,000 members, and the
-/// controller's peaks in `docs/development/benchmarks/scale.md`.
+/// The terms are rounded up from the peaks in `docs/development/benchmarks/scale.md`.
 fn estimate_mebibytes(arguments: &Arguments) -> u64 {
     let has_failover = arguments.controllers == 1 && arguments.phases.contains(&Phase::Failover);
     let replicas = if has_failover { 3 } else { arguments.controllers };
