@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use crds::Phase;
+use crds::{Phase, Verdict};
 use e2e::playground::fakes::Behavior;
 use e2e::playground::{ALL_MEMBERS, Rule};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -48,10 +48,6 @@ pub async fn measure(arguments: &Arguments) -> Result<()> {
                 .try_collect::<()>()
                 .await?;
             let queries = source.queries.swap(0, Ordering::Relaxed);
-            ensure!(
-                queries >= arguments.rollouts.get(),
-                "only {queries} queries were sent, so some gates measured nothing"
-            );
             print_row(&format!("default gate, {label} release"), format!("{}; {queries} queries", meter.read()));
             Ok(())
         };
@@ -63,7 +59,7 @@ pub async fn measure(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Releases a version of one service, and waits until it has succeeded.
+/// Releases a version of one service, and waits until it has succeeded. Fails if its gate passed no metric.
 async fn release(fleet: &Fleet, index: usize, version: &str) -> Result<()> {
     let analysis = json!({"interval": INTERVAL_SECONDS});
     fleet.apply_service(index, version, Some(&analysis), PAUSE_SECONDS).await?;
@@ -76,11 +72,14 @@ async fn release(fleet: &Fleet, index: usize, version: &str) -> Result<()> {
     while !fleet.has_phase(&name, Phase::Succeeded).await? {
         sleep(Duration::from_secs(1)).await;
     }
+    let gate = fleet.rollouts().get(&name).await?.status.and_then(|status| status.gate);
+    let verdict = gate.as_ref().and_then(|gate| gate.verdict);
+    ensure!(verdict == Some(Verdict::Pass), "{name} succeeded without passing a metric: {gate:?}");
     Ok(())
 }
 
 /// Stands in for a Prometheus that has every service on every member. A real one evaluates each distinct query once, for
-/// [`RECORDED_WORKLOAD`] and at a fixed time. The data always appears as fresh as it was at that time.
+/// [`RECORDED_WORKLOAD`] and at a fixed time. Sample times are shifted, so that the data is never late.
 struct FakeSource {
     /// The fixed time, in seconds since the epoch.
     time: f64,
@@ -105,14 +104,7 @@ impl FakeSource {
     async fn answer(self: Arc<Self>, upstream: Upstream, query: Query) -> HttpResponse {
         self.queries.fetch_add(1, Ordering::Relaxed);
         let (status, body) = self.evaluate(&upstream, &query.text).await;
-        // The gate waits for data that ends before the time that it measures (rule 95).
-        if query.text.contains("timestamp(")
-            && let Ok(time) = query.time.parse::<f64>()
-            && let Some(shifted) = add_to_values(&body, time - self.time)
-        {
-            return (status, shifted);
-        }
-        (status, body)
+        (status, shift_sample_times(&query, &body, self.time).unwrap_or(body))
     }
 
     async fn evaluate(&self, upstream: &Upstream, text: &str) -> HttpResponse {
@@ -121,7 +113,9 @@ impl FakeSource {
             return known.clone();
         }
         let answer = upstream.send(&query).await;
-        self.answers.lock().insert(query.text, answer.clone());
+        if answer.0.is_success() {
+            self.answers.lock().insert(query.text, answer.clone());
+        }
         answer
     }
 }
@@ -143,13 +137,20 @@ impl Answers {
     }
 }
 
-/// Adds to each value in the response to an instant query. Returns `None` if the response is not a vector.
-fn add_to_values(body: &str, addend: f64) -> Option<String> {
+/// Shifts the sample times in a response from `evaluated_at` to the time of the query. Returns `None` if it has no such times.
+///
+/// The gate waits until the latest sample reaches the time that it measures (rule 95). Each of its queries with `timestamp` returns
+/// seconds since the epoch.
+fn shift_sample_times(query: &Query, body: &str, evaluated_at: f64) -> Option<String> {
+    if !query.text.contains("timestamp(") {
+        return None;
+    }
+    let shift = query.time.parse::<f64>().ok()? - evaluated_at;
     let mut response: Value = serde_json::from_str(body).ok()?;
     for series in response.pointer_mut("/data/result")?.as_array_mut()? {
         let value = series.pointer_mut("/value/1")?;
-        let number: f64 = value.as_str()?.parse().ok()?;
-        *value = (number + addend).to_string().into();
+        let time: f64 = value.as_str()?.parse().ok()?;
+        *value = (time + shift).to_string().into();
     }
     Some(response.to_string())
 }
@@ -181,8 +182,11 @@ mod tests {
     #[test]
     fn sample_times_move_with_the_query() {
         let vector = |time: &str| json!({"data": {"result": [{"metric": {"cluster": "a"}, "value": [1000, time]}]}});
-        let shifted = add_to_values(&vector("998.5").to_string(), 60.0);
-        assert_eq!(shifted, Some(vector("1058.5").to_string()));
-        assert_eq!(add_to_values(r#"{"status": "error"}"#, 60.0), None);
+        let shift = |text: &str| {
+            let query = Query { time: "1060".to_owned(), text: text.to_owned() };
+            shift_sample_times(&query, &vector("998.5").to_string(), 1000.0)
+        };
+        assert_eq!(shift("max(timestamp(up))"), Some(vector("1058.5").to_string()));
+        assert_eq!(shift("sum(increase(http_requests_total[2m]))"), None);
     }
 }
