@@ -36,14 +36,15 @@ const MAX_CONCURRENT_BYTES: u32 = 512 * 1024;
 pub(super) struct PlannedAdoption {
     /// The managed fields to write before applying, or `None` if they need no change.
     pub(super) managed_fields: Option<PackedJson>,
-    /// True if the apply removes fields outside the metadata.
-    pub(super) removes_content: bool,
+    /// The predicted object without the stale fields, or `None` if it has none outside the metadata.
+    pub(super) without_stale_fields: Option<PackedJson>,
 }
 
 /// The dry-run results for all objects.
 #[derive(Debug, Default)]
 pub(super) struct DryRunResults {
-    /// The predicted state of each existing object, with conflicts forced.
+    /// The predicted state of each existing object, with conflicts forced. It still has the fields that the adoption removes:
+    /// to learn what an update changes, use [`Self::next_content`].
     pub(super) predicted: BTreeMap<ObjectRef, PackedJson>,
     /// The adoption plan for each existing object: which fields the rollout takes over from other managers.
     pub(super) adoptions: BTreeMap<ObjectRef, PlannedAdoption>,
@@ -58,6 +59,12 @@ pub(super) struct DryRunResults {
 }
 
 impl DryRunResults {
+    /// Returns an existing object as it would be after its adoption and the apply, or `None` if it has no prediction.
+    pub(super) fn next_content(&self, object: &ObjectRef) -> Option<Value> {
+        let adopted = self.adoptions.get(object).and_then(|adoption| adoption.without_stale_fields.as_ref());
+        adopted.or_else(|| self.predicted.get(object)).map(PackedJson::unpack)
+    }
+
     /// Returns the conflicts and rejections that prevent the apply, if any.
     pub(super) fn blocking_rejection(&self) -> Option<Rejection> {
         rejections::summarize(self.conflicts.clone(), self.rejected.clone())
@@ -111,7 +118,7 @@ impl Applier {
         }
         results.rejected.extend(irreversible);
         if needs_dry_run {
-            results.rejected.extend(Box::pin(argo_rollouts::preflight(&self.client, ctx, &results.predicted)).await?);
+            results.rejected.extend(Box::pin(argo_rollouts::preflight(&self.client, ctx, &results)).await?);
         }
         results.rejected.extend(Box::pin(self.preflight_hooks(ctx)).await?);
         Ok(results)
@@ -241,8 +248,10 @@ impl Applier {
         // The first dry run already removed the omitted fields that the rollout owns, so only fields of other managers
         // can be in the way.
         let has_obstacles = adoption.managed_fields.is_some() || has_conflicts || !removals.is_empty();
-        let response = match (response, predicted_new) {
-            (_, Some(predicted_new)) if with_unified_versions.is_some() => Ok(Some(PackedJson::new(predicted_new))),
+        let response = match (response, &predicted_new) {
+            (_, Some(predicted_new)) if with_unified_versions.is_some() => {
+                Ok(Some(PackedJson::new(predicted_new.clone())))
+            }
             // The error was caused by stale fields that are mutually exclusive with the manifest's, such as
             // `rollingUpdate` with the `Recreate` strategy. They are removed before the real apply.
             (Err(error), Some(predicted_new))
@@ -251,7 +260,7 @@ impl Applier {
                     && !adoption.stale_if_forced.is_empty()
                     && !is_immutable_error(&error) =>
             {
-                Ok(Some(PackedJson::new(predicted_new)))
+                Ok(Some(PackedJson::new(predicted_new.clone())))
             }
             // The manifest is valid as a new object, but not as an update. For a Pod, that is not known.
             (Err(error), Some(_))
@@ -280,10 +289,15 @@ impl Applier {
         {
             predicted.edit(|predicted| record_stale_fields(predicted, &ctx.manager, &adoption.stale_if_forced));
         }
-        adoption.stale_fields.remove(&["metadata"]);
+        let without_stale_fields = match (&result.predicted, &predicted_new) {
+            (Some(predicted), Some(predicted_new)) => {
+                adoption.predict_content(live, &predicted.unpack(), predicted_new)
+            }
+            _ => None,
+        };
         result.adoption = Some(PlannedAdoption {
             managed_fields: adoption.managed_fields.map(|entries| PackedJson::new(entries.into())),
-            removes_content: !adoption.stale_fields.is_empty(),
+            without_stale_fields: without_stale_fields.map(PackedJson::new),
         });
         Ok(result)
     }

@@ -11,9 +11,9 @@ mod whole_workload;
 
 use crds::Phase;
 use e2e::playground::Playground;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::common::pods::{TEMPORARY, delete_workloads, workload};
+use crate::common::pods::{TEMPORARY, apply_objects, delete_workloads, workload};
 use crate::common::shared::Group;
 use crate::common::{
     EAST, assert_contains_all, kubectl_on, shared, wait_for_output, wait_for_phase, wait_for_reason, wait_for_status,
@@ -178,6 +178,35 @@ fn rule_89_manifests_are_promoted_and_rolled_back() {
         assert!(status.pod_canaries[0].shared_objects.is_empty(), "{:?}", status.pod_canaries);
         case.act("abort").await;
         case.wait_for_rollback("v2").await;
+    });
+}
+
+/// Returns two Deployments with three pods that differ only in the environment variable `FLAG`.
+fn with_and_without_flag(name: &str) -> (Value, Value) {
+    let without_flag = workload("Deployment", name, "v1", deployment_spec(3));
+    let mut with_flag = without_flag.clone();
+    with_flag["spec"]["template"]["spec"]["containers"][0]["env"] = json!([{"name": "FLAG", "value": "on"}]);
+    (with_flag, without_flag)
+}
+
+/// An apply alone would keep the variable, because it belongs first to kubectl, and then to the rollback's patch.
+#[test]
+fn rule_89_removal_of_a_field_has_a_canary_at_adoption_and_at_retry() {
+    CANARIES.run(async |playground| {
+        let mut case = Case::new(playground, EAST, "pods-removal");
+        case.namespace = "shop";
+        let (with_flag, without_flag) = with_and_without_flag(&case.name);
+        apply_objects(playground, EAST, &[with_flag]).await;
+        case.run(&["rollout", "status", "deployment", &case.name]).await;
+
+        case.release_payload(&format!("forceConflicts: true\n  manifests: [{without_flag}]"), ONE_POD).await;
+        case.wait_for_step(1, &[("v1", 4)]).await;
+        case.act("abort").await;
+        wait_for_phase(playground, &case.name, Phase::RolledBack).await;
+        case.wait_for_pods(&[("v1", 3)]).await;
+
+        case.act("retry").await;
+        case.wait_for_step(1, &[("v1", 4)]).await;
     });
 }
 

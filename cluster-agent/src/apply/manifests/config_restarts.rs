@@ -84,9 +84,9 @@ impl SyncContext<'_> {
     /// Forgets the untested workloads whose pods restart anyway, according to the dry run.
     pub(super) fn forget_restarting_workloads(&mut self) {
         self.config.untested.retain(|(object, _)| {
-            let Some(predicted) = self.dry_runs.predicted.get(object) else { return true };
+            let Some(next) = self.dry_runs.next_content(object) else { return true };
             let live = self.live_objects.value(object).unwrap_or_default();
-            live["spec"]["template"] == predicted.unpack()["spec"]["template"]
+            live["spec"]["template"] == next["spec"]["template"]
         });
     }
 

@@ -66,7 +66,7 @@ impl SyncContext<'_> {
             return self.diff().is_object_in_sync(target);
         };
         let adoption = self.dry_runs.adoptions.get(&target.object);
-        adoption.is_none_or(|adoption| !adoption.removes_content)
+        adoption.is_none_or(|adoption| adoption.without_stale_fields.is_none())
             && current.fields == Some(PackedJson::new(current.set.unpack().project(&predicted.unpack())))
     }
 }

@@ -34,6 +34,25 @@ pub(crate) struct Adoption {
     pub managed_fields: Option<Vec<Value>>,
 }
 
+impl Adoption {
+    /// Returns the object after the adoption and the apply, or `None` if the adoption removes nothing outside the metadata.
+    ///
+    /// `predicted` is the dry run of the apply alone, which keeps the stale fields. If kubectl owns a variable that the manifest
+    /// omits, it has the old pod template, although the update replaces all pods.
+    pub(crate) fn predict_content(&self, live: &Value, predicted: &Value, predicted_new: &Value) -> Option<Value> {
+        let mut stale = self.stale_fields.clone();
+        stale.remove(&["metadata"]);
+        if stale.is_empty() {
+            return None;
+        }
+        // A field without an owner is a default. The API server sets it again, as in another manager's sidecar.
+        let owned = FieldSet::managed_in(live);
+        let paths = stale.paths().into_iter().filter(|path| owned.contains_path(path));
+        let removed = paths.fold(FieldSet::default(), |all, path| all.union(&FieldSet::atomic(&path)));
+        Some(removed.restore_fields(predicted, &removed.project(predicted_new)))
+    }
+}
+
 /// The rollout that adopts an object.
 #[derive(Clone)]
 pub(crate) struct Adopter<'a> {

@@ -73,6 +73,37 @@ fn kubectl_fields_are_removed_when_forced_and_conflict_otherwise() {
 }
 
 #[test]
+fn rule_89_prediction_lacks_the_fields_that_the_adoption_removes() {
+    let live = recorded_object("kubectl");
+    let predicted_new = recorded_object("without-shim");
+    // The apply alone changes only the image.
+    let mut predicted = live.clone();
+    let containers = predicted["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap();
+    containers.iter_mut().find(|one| one["name"] == "app").unwrap()["image"] =
+        "registry.example.com/storefront:v2".into();
+    let predict = |is_forced| {
+        let adoption = adopter(is_forced, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
+        adoption.predict_content(&live, &predicted, &predicted_new)
+    };
+    assert_eq!(predict(true).unwrap()["spec"], predicted_new["spec"]);
+    assert_eq!(predict(false), None);
+}
+
+#[test]
+fn rule_89_prediction_keeps_the_defaults_of_another_managers_sidecar() {
+    let predicted_new = recorded_object("without-shim");
+    let mut live = predicted_new.clone();
+    let proxy = json!({"name": "proxy", "image": "registry.example.com/proxy:v1", "imagePullPolicy": "IfNotPresent"});
+    live["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap().push(proxy);
+    let containers = json!({r#"k:{"name":"proxy"}"#: {".": {}, "f:name": {}, "f:image": {}}});
+    let fields = json!({"f:spec": {"f:template": {"f:spec": {"f:containers": containers}}}});
+    let entry = json!({"manager": "mesh", "operation": "Apply", "fieldsV1": fields});
+    live["metadata"]["managedFields"].as_array_mut().unwrap().push(entry);
+    let adoption = adopter(true, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
+    assert_eq!(adoption.predict_content(&live, &live, &predicted_new).unwrap()["spec"], live["spec"]);
+}
+
+#[test]
 fn omitted_kubectl_field_resets_to_default() {
     let live = recorded_object("kubectl");
     let mut predicted_new = recorded_object("without-shim");

@@ -150,8 +150,8 @@ impl SyncContext<'_> {
     /// Returns an object before and after the change, if it exists.
     pub(super) fn predict(&self, target: &DesiredObject) -> Option<(Value, Value)> {
         let old = self.live_objects.value(&target.object)?;
-        let next = match self.dry_runs.predicted.get(&target.object) {
-            Some(predicted) => predicted.unpack(),
+        let next = match self.dry_runs.next_content(&target.object) {
+            Some(next) => next,
             None if self.diff().is_object_in_sync(target) => old.clone(),
             None => target.next_content(&old),
         };

@@ -143,7 +143,7 @@ impl<'a> Case<'a> {
         apply(self.playground, &rollout_of(&self.name, &self.targets, payload, &strategy)).await;
     }
 
-    /// Runs `abort` or `resume`.
+    /// Runs `abort`, `resume` or `retry`.
     pub async fn act(&self, action: &str) {
         self.playground.plugin().ok(&[action, &self.name, "--reason", "test"]).await.unwrap();
     }

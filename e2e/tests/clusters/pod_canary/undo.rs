@@ -5,8 +5,7 @@ use e2e::playground::{Playground, samples};
 use serde_json::json;
 
 use super::case::{Case, ONE_POD, deployment_spec};
-use super::{WITHOUT_APPROVAL, clean_up, manifests};
-use crate::common::pods::workload;
+use super::{WITHOUT_APPROVAL, clean_up, manifests, with_and_without_flag};
 use crate::common::{
     EAST, assert_contains_all, controllers, shared, wait_for_describe, wait_for_output, wait_for_phase, wait_for_reason,
 };
@@ -56,11 +55,10 @@ fn rule_22_undo_of_a_revision_that_only_removes_a_field_is_noticed() {
     shared::TWO.run(async |playground| {
         let mut case = Case::new(playground, EAST, "undo-removal");
         case.namespace = "shop";
-        let without_flag = workload("Deployment", &case.name, "v1", deployment_spec(3));
-        let mut with_flag = without_flag.clone();
-        with_flag["spec"]["template"]["spec"]["containers"][0]["env"] = json!([{"name": "FLAG", "value": "on"}]);
+        let (with_flag, without_flag) = with_and_without_flag(&case.name);
         case.release_payload(&format!("manifests: [{with_flag}]"), WITHOUT_APPROVAL).await;
         wait_for_phase(playground, &case.name, Phase::Succeeded).await;
+        case.record().await;
         case.release_payload(&format!("manifests: [{without_flag}]"), ONE_POD).await;
         wait_for_reason(playground, &case.name, "Approval").await;
 
@@ -69,6 +67,8 @@ fn rule_22_undo_of_a_revision_that_only_removes_a_field_is_noticed() {
         undo(&case).await;
         wait_for_hold(playground, &case).await;
         wait_for_output(&case.kubectl(), &get, "FLAG/3").await;
+        // A person resumes after the canary is gone. Only kubectl's field then shows that the update replaces pods.
+        case.wait_for_restore("v1").await;
         case.act("resume").await;
         wait_for_reason(playground, &case.name, "Approval").await;
         wait_for_output(&case.kubectl(), &get, "/1").await;
