@@ -59,7 +59,8 @@ pub(super) struct DryRunResults {
 }
 
 impl DryRunResults {
-    /// Returns an existing object as it would be after its adoption and the apply, or `None` if it has no prediction.
+    /// Returns an existing object as it would be after its adoption and the apply, or `None` if it has no prediction. Stale
+    /// labels and annotations are kept.
     pub(super) fn next_content(&self, object: &ObjectRef) -> Option<Value> {
         let adopted = self.adoptions.get(object).and_then(|adoption| adoption.without_stale_fields.as_ref());
         adopted.or_else(|| self.predicted.get(object)).map(PackedJson::unpack)
@@ -289,12 +290,9 @@ impl Applier {
         {
             predicted.edit(|predicted| record_stale_fields(predicted, &ctx.manager, &adoption.stale_if_forced));
         }
-        let without_stale_fields = match (&result.predicted, &predicted_new) {
-            (Some(predicted), Some(predicted_new)) => {
-                adoption.predict_content(live, &predicted.unpack(), predicted_new)
-            }
-            _ => None,
-        };
+        let without_stale_fields = result.predicted.as_ref().and_then(|predicted| {
+            adoption.predict_content(&ctx.manager, live, &predicted.unpack(), predicted_new.as_ref())
+        });
         result.adoption = Some(PlannedAdoption {
             managed_fields: adoption.managed_fields.map(|entries| PackedJson::new(entries.into())),
             without_stale_fields: without_stale_fields.map(PackedJson::new),

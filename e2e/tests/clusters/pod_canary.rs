@@ -189,25 +189,62 @@ fn with_and_without_flag(name: &str) -> (Value, Value) {
     (with_flag, without_flag)
 }
 
-/// An apply alone would keep the variable, because it belongs first to kubectl, and then to the rollback's patch.
 #[test]
 fn rule_89_removal_of_a_field_has_a_canary_at_adoption_and_at_retry() {
     CANARIES.run(async |playground| {
-        let mut case = Case::new(playground, EAST, "pods-removal");
-        case.namespace = "shop";
-        let (with_flag, without_flag) = with_and_without_flag(&case.name);
-        apply_objects(playground, EAST, &[with_flag]).await;
-        case.run(&["rollout", "status", "deployment", &case.name]).await;
-
-        case.release_payload(&format!("forceConflicts: true\n  manifests: [{without_flag}]"), ONE_POD).await;
-        case.wait_for_step(1, &[("v1", 4)]).await;
-        case.act("abort").await;
-        wait_for_phase(playground, &case.name, Phase::RolledBack).await;
-        case.wait_for_pods(&[("v1", 3)]).await;
-
-        case.act("retry").await;
-        case.wait_for_step(1, &[("v1", 4)]).await;
+        remove_flag_twice(playground, "pods-removal").await;
     });
+}
+
+/// The agent cannot dry-run the creation of a copy, which otherwise shows it the stale fields.
+#[test]
+#[ignore = "make test-long"]
+fn rule_89_removal_of_a_field_has_a_canary_despite_a_rejected_copy() {
+    shared::TWO.run(async |playground| {
+        kubectl_on(playground, EAST, &["create", "quota", "full", "-n", "shop", "--hard=count/deployments.apps=1"])
+            .await;
+        // The members run no quota controller. The test's own Deployment fills the quota.
+        let status =
+            json!({"status": {"hard": {"count/deployments.apps": "1"}, "used": {"count/deployments.apps": "0"}}});
+        let patch = ["patch", "quota", "full", "-n", "shop", "--subresource=status", "-p", &status.to_string()];
+        kubectl_on(playground, EAST, &patch).await;
+        remove_flag_twice(playground, "pods-quota").await;
+        let used =
+            kubectl_on(playground, EAST, &["get", "quota", "full", "-n", "shop", "-o=jsonpath={.status.used.*}"]).await;
+        assert_eq!(used, "1");
+        kubectl_on(playground, EAST, &["delete", "quota", "full", "-n", "shop"]).await;
+        clean_up(playground).await;
+    });
+}
+
+/// An apply alone would keep the variable, because it belongs first to kubectl, and then to the rollback's patch.
+async fn remove_flag_twice(playground: &Playground, name: &str) {
+    let mut case = Case::new(playground, EAST, name);
+    case.namespace = "shop";
+    let (with_flag, without_flag) = with_and_without_flag(name);
+    apply_objects(playground, EAST, &[with_flag]).await;
+    case.run(&["rollout", "status", "deployment", name]).await;
+
+    case.release_payload(&format!("forceConflicts: true\n  manifests: [{without_flag}]"), ONE_POD).await;
+    wait_for_canary_without_flag(&case).await;
+    case.act("abort").await;
+    wait_for_phase(playground, name, Phase::RolledBack).await;
+    wait_for_flag(&case, "FLAG/3").await;
+
+    case.act("retry").await;
+    wait_for_canary_without_flag(&case).await;
+}
+
+/// Waits until one pod without the variable runs beside three old pods, which have the same image.
+async fn wait_for_canary_without_flag(case: &Case<'_>) {
+    case.wait_for_step(1, &[("v1", 4)]).await;
+    wait_for_flag(case, "/1").await;
+}
+
+/// Waits until the variables of the pod template, a slash, and the number of pods with that template are as `expected`.
+async fn wait_for_flag(case: &Case<'_>, expected: &str) {
+    let output = "-o=jsonpath={.spec.template..env[*].name}/{.status.updatedReplicas}";
+    wait_for_output(&case.kubectl(), &["get", "-n", "shop", "deployment", &case.name, output], expected).await;
 }
 
 fn assert_no_drift_repair(playground: &Playground) {

@@ -75,32 +75,42 @@ fn kubectl_fields_are_removed_when_forced_and_conflict_otherwise() {
 #[test]
 fn rule_89_prediction_lacks_the_fields_that_the_adoption_removes() {
     let live = recorded_object("kubectl");
-    let predicted_new = recorded_object("without-shim");
-    // The apply alone changes only the image.
+    let created = recorded_object("without-shim");
+    // The apply alone changes only the image and the owners.
     let mut predicted = live.clone();
     let containers = predicted["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap();
-    containers.iter_mut().find(|one| one["name"] == "app").unwrap()["image"] =
-        "registry.example.com/storefront:v2".into();
-    let predict = |is_forced| {
-        let adoption = adopter(is_forced, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
-        adoption.predict_content(&live, &predicted, &predicted_new)
+    let app = containers.iter_mut().find(|container| container["name"] == "app").unwrap();
+    app["image"] = "registry.example.com/storefront:v2".into();
+    predicted["metadata"]["managedFields"].as_array_mut().unwrap().extend(managed_entries(&created).cloned());
+    let predict = |is_forced, predicted_new: Option<&Value>| {
+        let baseline = predicted_new.map(|predicted_new| baseline(predicted_new, &live));
+        let adoption = adopter(is_forced, &|_| true).plan_adoption(&live, baseline);
+        adoption.predict_content(OWN_MANAGER, &live, &predicted, predicted_new)
     };
-    assert_eq!(predict(true).unwrap()["spec"], predicted_new["spec"]);
-    assert_eq!(predict(false), None);
+    // With a full quota, the API server rejects the dry run that creates a copy.
+    for predicted_new in [Some(&created), None] {
+        assert_eq!(predict(true, predicted_new).unwrap()["spec"], created["spec"]);
+        assert_eq!(predict(false, predicted_new), None);
+    }
 }
 
 #[test]
-fn rule_89_prediction_keeps_the_defaults_of_another_managers_sidecar() {
+fn rule_89_prediction_keeps_a_sidecar_of_another_manager_but_not_a_stale_injected_one() {
     let predicted_new = recorded_object("without-shim");
+    let predict = |live: &Value| {
+        let adoption = adopter(true, &|_| true).plan_adoption(live, Some(baseline(&predicted_new, live)));
+        adoption.predict_content(OWN_MANAGER, live, live, Some(&predicted_new)).unwrap()
+    };
     let mut live = predicted_new.clone();
     let proxy = json!({"name": "proxy", "image": "registry.example.com/proxy:v1", "imagePullPolicy": "IfNotPresent"});
     live["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap().push(proxy);
+    assert_eq!(predict(&live)["spec"], predicted_new["spec"]);
+
     let containers = json!({r#"k:{"name":"proxy"}"#: {".": {}, "f:name": {}, "f:image": {}}});
     let fields = json!({"f:spec": {"f:template": {"f:spec": {"f:containers": containers}}}});
     let entry = json!({"manager": "mesh", "operation": "Apply", "fieldsV1": fields});
     live["metadata"]["managedFields"].as_array_mut().unwrap().push(entry);
-    let adoption = adopter(true, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
-    assert_eq!(adoption.predict_content(&live, &live, &predicted_new).unwrap()["spec"], live["spec"]);
+    assert_eq!(predict(&live)["spec"], live["spec"]);
 }
 
 #[test]
@@ -118,6 +128,8 @@ fn omitted_kubectl_field_resets_to_default() {
         "{:?}",
         path_strings(&forced.stale_fields)
     );
+    let next = forced.predict_content(OWN_MANAGER, &live, &live, Some(&predicted_new)).unwrap();
+    assert_eq!(next["spec"]["template"]["spec"]["terminationGracePeriodSeconds"], 30);
     let unforced = adopter(false, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
     assert!(unforced.conflicts.iter().any(|stale| stale.to_string() == path), "{unforced:?}");
     // A defaulted field is not a conflict.

@@ -5,7 +5,9 @@ use e2e::playground::{Playground, samples};
 use serde_json::json;
 
 use super::case::{Case, ONE_POD, deployment_spec};
-use super::{WITHOUT_APPROVAL, clean_up, manifests, with_and_without_flag};
+use super::{
+    WITHOUT_APPROVAL, clean_up, manifests, wait_for_canary_without_flag, wait_for_flag, with_and_without_flag,
+};
 use crate::common::{
     EAST, assert_contains_all, controllers, shared, wait_for_describe, wait_for_output, wait_for_phase, wait_for_reason,
 };
@@ -62,24 +64,21 @@ fn rule_22_undo_of_a_revision_that_only_removes_a_field_is_noticed() {
         case.release_payload(&format!("manifests: [{without_flag}]"), ONE_POD).await;
         wait_for_reason(playground, &case.name, "Approval").await;
 
-        let output = "-o=jsonpath={.spec.template..env[*].name}/{.status.updatedReplicas}";
-        let get = ["get", "-n", "shop", "deployment", &case.name, output];
         undo(&case).await;
         wait_for_hold(playground, &case).await;
-        wait_for_output(&case.kubectl(), &get, "FLAG/3").await;
-        // A person resumes after the canary is gone. Only kubectl's field then shows that the update replaces pods.
+        wait_for_flag(&case, "FLAG/3").await;
+        // Resume only once the borrowed fields are back. Until then, the agent plans a canary without comparing templates.
         case.wait_for_restore("v1").await;
         case.act("resume").await;
-        wait_for_reason(playground, &case.name, "Approval").await;
-        wait_for_output(&case.kubectl(), &get, "/1").await;
+        wait_for_canary_without_flag(&case).await;
         case.approve(1).await;
         wait_for_phase(playground, &case.name, Phase::Succeeded).await;
 
         // After the success, both an undo and an old deploy job are corrected.
         undo(&case).await;
-        wait_for_output(&case.kubectl(), &get, "/3").await;
+        wait_for_flag(&case, "/3").await;
         case.kubectl().ok_with_input(&["apply", "-n", "shop", "-f", "-"], &with_flag.to_string()).await.unwrap();
-        wait_for_output(&case.kubectl(), &get, "/3").await;
+        wait_for_flag(&case, "/3").await;
         clean_up(playground).await;
     });
 }
