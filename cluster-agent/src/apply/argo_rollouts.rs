@@ -3,13 +3,13 @@
 //! Argo Rollouts treats the return from a completed update as another update, with all steps and manual pauses. It skips
 //! them only if the earlier `ReplicaSet` still exists, and is within `spec.rollbackWindow`.
 
+use crds::ObjectRef;
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::Value;
 
 use super::SyncContext;
-use super::dry_run::DryRunResults;
 use super::errors::Error;
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::health::footprint::ARGO_ROLLOUT_SELECTOR;
@@ -147,11 +147,12 @@ fn is_default(name: &str, value: &Value) -> bool {
     }
 }
 
-/// Returns a rejection for each `Rollout` whose rollback would be slow.
+/// Returns a rejection for each `Rollout` whose rollback would be slow. `predict` returns an object after the update, if
+/// that changes it.
 pub(super) async fn preflight(
     client: &Client,
     ctx: &SyncContext<'_>,
-    dry_runs: &DryRunResults,
+    predict: &impl Fn(&ObjectRef) -> Option<Value>,
 ) -> Result<Vec<String>, Error> {
     let mut rejected = Vec::new();
     if ctx.has_started() || ctx.assignment.returns_to_earlier_state() {
@@ -161,9 +162,9 @@ pub(super) async fn preflight(
         // A manifest is also what the rollback of the next release restores.
         let mut result = if target.is_field_patch { Ok(()) } else { check_spec(&target.manifest.unpack()) };
         if let (Ok(()), Some(live)) = (&result, ctx.live_objects.value(&target.object)) {
-            let next = target.patch(&live).or_else(|| dry_runs.next_content(&target.object));
+            let next = target.patch(&live).or_else(|| predict(&target.object));
             let next = next.as_ref().unwrap_or(&live);
-            if let Some(template) = find_new_template(ctx, &live, next, dry_runs) {
+            if let Some(template) = find_new_template(ctx, &live, next, predict) {
                 result = check_return(client, &live, next, Some(&template)).await?;
             }
         }
@@ -173,20 +174,24 @@ pub(super) async fn preflight(
 }
 
 /// Returns the next pod template of a `Rollout`, or of the workload which it references, if that template changes.
-fn find_new_template(ctx: &SyncContext<'_>, live: &Value, next: &Value, dry_runs: &DryRunResults) -> Option<Value> {
+fn find_new_template(
+    ctx: &SyncContext<'_>,
+    live: &Value,
+    next: &Value,
+    predict: &impl Fn(&ObjectRef) -> Option<Value>,
+) -> Option<Value> {
     let if_changed = |old: &Value, next: &Value| {
         let template = &next["spec"]["template"];
         (old["spec"]["template"] != *template).then(|| template.clone())
     };
     let reference = &live["spec"]["workloadRef"];
-    let mut referenced = dry_runs.predicted.keys().filter(|object| {
+    let mut referenced = ctx.desired.objects.iter().map(|target| &target.object).filter(|object| {
         reference["kind"] == object.kind
             && reference["name"] == object.name
             && live["metadata"]["namespace"] == object.namespace
     });
-    if_changed(live, next).or_else(|| {
-        referenced.find_map(|object| if_changed(&ctx.live_objects.value(object)?, &dry_runs.next_content(object)?))
-    })
+    if_changed(live, next)
+        .or_else(|| referenced.find_map(|object| if_changed(&ctx.live_objects.value(object)?, &predict(object)?)))
 }
 
 #[cfg(test)]

@@ -119,7 +119,9 @@ impl Applier {
         }
         results.rejected.extend(irreversible);
         if needs_dry_run {
-            results.rejected.extend(Box::pin(argo_rollouts::preflight(&self.client, ctx, &results)).await?);
+            let predict = |object: &ObjectRef| results.next_content(object);
+            let slow_rollbacks = Box::pin(argo_rollouts::preflight(&self.client, ctx, &predict)).await?;
+            results.rejected.extend(slow_rollbacks);
         }
         results.rejected.extend(Box::pin(self.preflight_hooks(ctx)).await?);
         Ok(results)
