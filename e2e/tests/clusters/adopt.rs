@@ -75,6 +75,7 @@ fn rule_94_adopted_workloads_keep_their_pods_and_need_no_approval() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_94_adopted_workload_without_metrics_staging_or_a_canary_can_be_released() {
     shared::HALF_AGENTLESS.run(async |playground| {
         let plugin = playground.plugin();

@@ -60,6 +60,7 @@ impl Pipeline {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn ci_examples_diff_apply_and_wait_as_the_team() {
     shared::TWO.run(async |playground| {
         let (hub, dir) = (playground.kubectl(), playground.dir().join("ci"));

@@ -42,6 +42,7 @@ fn rule_84_only_a_changed_config_map_restarts_pods() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_84_rollback_leaves_no_pod_with_the_rejected_config() {
     shared::TWO.run(async |playground| {
         let cases = vec![

@@ -108,6 +108,7 @@ fn rule_20_owners_of_volume_claims_and_the_fields_of_users_survive() {
 static DELETIONS: Group = Group::new(&shared::ONE);
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_20_dropped_objects_that_stay_are_named() {
     DELETIONS.run(async |playground| {
         let release = Release { playground, name: "data-named" };
@@ -136,6 +137,7 @@ fn rule_20_dropped_objects_that_stay_are_named() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_20_replaced_stateful_set_keeps_its_pods() {
     DELETIONS.run(async |playground| {
         let release = Release { playground, name: "data-resized" };
@@ -161,6 +163,7 @@ fn rule_20_replaced_stateful_set_keeps_its_pods() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_20_replacement_keeps_the_live_replica_count() {
     DELETIONS.run(async |playground| {
         let release = Release { playground, name: "data-count" };
@@ -279,6 +282,7 @@ fn rule_17_rollback_restores_deleted_replaced_and_hook_objects() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_17_rollback_restores_the_hook_object_of_the_accepted_revision() {
     shared::ONE.run(async |playground| {
         let release = Release { playground, name: "data-hooks" };

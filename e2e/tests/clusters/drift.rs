@@ -26,6 +26,7 @@ fn checkout(image: &str, deadline_seconds: u32) -> String {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_22_drift_is_repaired_or_reported_and_competing_manager_is_named() {
     shared::TWO.run(async |playground| {
         apply(playground, &checkout(V2, 60)).await;

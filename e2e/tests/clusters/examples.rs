@@ -164,6 +164,7 @@ fn examples_without_prometheus_reach_expected_state() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn examples_with_prometheus_reach_expected_state() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
         // The playground has no data from yesterday, so `baseline.yaml` counts every error as new.

@@ -66,6 +66,7 @@ impl Etcd {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn rollouts_survive_controller_and_etcd_member_failures() {
     let mut fleet = InstalledFleet::empty("etcd", &["prod-us-east"]).await;
     fleet.namespace = PLATFORM;

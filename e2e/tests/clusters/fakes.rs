@@ -11,6 +11,7 @@ const FAKES: usize = 3;
 const FAKE: &str = "fake-0002";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn fakes_keep_state_per_rollout_and_can_be_slow_fail_or_disconnect() {
     let dir = TestDir::new("fakes").unwrap();
     let playground = start_fleet(Options { fakes: FAKES, ..Options::new(dir.path(), 0, 1) }).await;

@@ -129,6 +129,7 @@ async fn assert_gate_matches_prometheus(playground: &Playground, gate: &GateStat
 
 /// The agents run the queries. Their streams may be connected to any replica.
 #[test]
+#[ignore = "make test-long"]
 fn member_side_analysis_passes_and_fails() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
         let count = |extra: &str| {

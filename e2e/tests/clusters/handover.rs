@@ -15,6 +15,7 @@ use crate::hooks::{Release, config};
 const UPDATE: &str = "kubectl clusterrollout render --update rollout.yaml; kubectl apply -f rollout.yaml";
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_87_helm_and_kubectl_manage_the_objects_again() {
     shared::ONE.run(async |playground| {
         let dir = TestDir::new("handover").unwrap();

@@ -28,6 +28,7 @@ const OUTAGE: Rule = Rule { error_permille: Some(1000.0), ..Rule::NONE };
 const OUTAGE_DURING_RELEASE: Rule = Rule { while_mixed: true, ..OUTAGE };
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_92_hung_cluster_is_not_outvoted_by_a_later_wave() {
     RELEASES.run(async |playground| {
         hang_first_cluster(&Service::create(playground, "hang").await, 15).await;
@@ -73,6 +74,7 @@ async fn hang_first_cluster(service: &Service<'_>, first_pause: u64) {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_91_and_92_release_that_breaks_the_old_version_holds_until_a_resume() {
     RELEASES.run(async |playground| {
         let service = Service::create(playground, "migration").await;

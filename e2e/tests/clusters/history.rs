@@ -35,6 +35,7 @@ fn reasons(run_details: &RunDetails) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn run_history_has_metrics_and_events_and_outlives_rollout() {
     let dir = TestDir::new("history").unwrap();
     let rules = json!([{"apiGroups": [""], "resources": ["configmaps"]}]);

@@ -13,6 +13,7 @@ use e2e::harness::{CHECKOUT, TestDir};
 use e2e::playground::Playground;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn rule_43_restored_hub_changes_nothing_until_accepted() {
     let dir = TestDir::new("hub-restore").unwrap();
     let playground = fleet(dir.path()).await;

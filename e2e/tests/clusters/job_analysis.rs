@@ -161,6 +161,7 @@ async fn plan(playground: &Playground, manifest: &str) -> String {
 static JOBS: Group = Group::new(&shared::REPLICATED);
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_68_sidecar_does_not_delay_a_verdict_or_a_retry() {
     shared::REPLICATED.run(async |playground| {
         let kubectl = member_kubectl(playground, EAST);
@@ -273,6 +274,7 @@ fn rule_68_timeout_holds() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_68_evicted_test_runs_again_and_a_deleted_one_holds_until_retry() {
     JOBS.run(async |playground| {
         let scenario = Scenario::start(playground, "job-evicted", &job(KEEPS_RUNNING, "", "")).await;
@@ -307,6 +309,7 @@ fn rule_68_abort_cancels_a_job_that_cannot_start() {
 
 /// The replacement has the name and the metadata of the analysis Job, and completes.
 #[test]
+#[ignore = "make test-long"]
 fn rule_68_deleted_job_is_not_repeated() {
     JOBS.run(async |playground| {
         let scenario = Scenario::start(playground, "job-replaced", &job(KEEPS_RUNNING, "", "")).await;
@@ -341,6 +344,7 @@ fn rule_68_preflight_only_dry_runs() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_68_restarts_neither_repeat_a_running_job_nor_delete_a_failed_one() {
     JOBS.run_alone(async |playground| {
         let spec = job("fails", "ttlSecondsAfterFinished: 0", "restartPolicy: OnFailure");

@@ -49,6 +49,7 @@ fn metrics_in(rules: &Value, queries: &[String]) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn alert_rules_fire_and_dashboard_queries_return_data() {
     shared::TWO_WITH_PROMETHEUS.run(check_rules_and_dashboard);
 }

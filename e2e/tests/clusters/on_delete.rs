@@ -21,6 +21,7 @@ const BAD: &str = "registry.example.com/ledger:never-ready";
 const DEADLINE: Duration = Duration::from_secs(20);
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_18_on_delete_waits_for_pod_deletion_and_partition_is_partial() {
     shared::TWO.run(async |playground| {
         patch(playground, r#"{"spec":{"replicas":3,"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}"#).await;

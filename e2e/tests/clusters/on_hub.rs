@@ -61,6 +61,7 @@ async fn create_fixtures(playground: &Playground) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn rule_50_hub_applications_represent_clusters() {
     let dir = TestDir::new("on-hub").unwrap();
     // This test also covers `Isolation::Machine`, which is unrelated but saves starting another fleet.

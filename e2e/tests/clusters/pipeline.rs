@@ -132,6 +132,7 @@ async fn apply_example(playground: &Playground, tag: &str, soak: &str) {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_79_each_revision_needs_its_own_approval_which_the_dashboard_offers() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
         playground.set_traffic_rules(&[(ALL_MEMBERS, HIGH_TRAFFIC)]).unwrap();

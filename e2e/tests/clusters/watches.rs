@@ -54,6 +54,7 @@ fn checkout(image: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn rule_62_rollback_does_not_wait_for_the_assignment_watch() {
     let dir = TestDir::new("silent-assignments").unwrap();
     let (playground, dropped) = start(&dir).await;

@@ -294,6 +294,7 @@ fn rule_69_errors_hold_the_run() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_69_source_holds_before_any_change_until_its_ca_is_right() {
     WEB.run(async |playground| {
         let checks = |source: &str| [(with(request("/number"), "source", source), "result >= 0.95")];
@@ -365,6 +366,7 @@ fn rule_69_preflight_rejects_targets_and_sends_nothing() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_69_killed_agent_and_leader_repeat_the_request() {
     WEB.run_alone(async |playground| {
         let checks =

@@ -107,6 +107,7 @@ fn rule_74_stages_wait_for_their_windows_across_a_leader_change() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_74_regions_wait_for_office_hours_and_an_alert_rolls_back_at_night() {
     shared::THREE_WITH_PROMETHEUS.run(async |playground| {
         let hub = playground.kubectl();
