@@ -54,6 +54,13 @@ fn good_release_reaches_every_member() {
     shared::HALF_AGENTLESS.run(async |playground| {
         let image = "registry.example.com/checkout:v2";
         apply(playground, &readme_example(image)).await;
+        // Each step gets its own timeout, because the gate may extend any pause to collect more requests.
+        for step in 2..=4 {
+            wait_for_status(playground, "checkout", &format!("to reach step {step}"), |status| {
+                status.step >= step || status.phase == Some(Phase::Succeeded)
+            })
+            .await;
+        }
         wait_for_phase(playground, "checkout", Phase::Succeeded).await;
         assert_eq!(members_with(playground, image).await, [EAST, WEST]);
         wait_for_describe(playground, "checkout", &["GatePassed", "success-rate passed on cluster"]).await;
