@@ -162,6 +162,7 @@ impl EtcdState {
             }
         };
         tokio::select! {
+            biased;
             () = self.closed.cancelled() => Err(ReadError::Closed),
             done = timeout_at(deadline, work) => done.unwrap_or_else(|_| {
                 if let Some(reason) = last_failure {
@@ -189,6 +190,7 @@ impl EtcdState {
         let _permit = self.acquire_permit(deadline).await?;
         loop {
             let client = tokio::select! {
+                biased;
                 () = self.closed.cancelled() => return Err(not_applied("store is closed")),
                 client = timeout_at(deadline, self.connection.kv()) => client,
             };
@@ -244,5 +246,34 @@ impl EtcdState {
             let _ = election.await;
         }
         self.closed.cancel();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::journal::JournalLimits;
+
+    /// On a busy machine, a real response can also arrive before the read first yields.
+    #[tokio::test]
+    async fn closed_store_starts_no_read() {
+        let config = EtcdConfig {
+            cluster: "test".into(),
+            id: "controller-1".into(),
+            url: "https://127.0.0.1:1".into(),
+            endpoints: vec!["http://127.0.0.1:1".into()],
+            prefix: None,
+            tls: None,
+            user: None,
+            lease: EtcdConfig::LEASE,
+            journal: JournalLimits::default(),
+            journal_interval: EtcdConfig::JOURNAL_INTERVAL,
+        };
+        let store = Etcd::open(config).await.unwrap();
+        store.clone().abort().await;
+        // Without `biased`, `select!` picks a random branch.
+        for _ in 0..32 {
+            assert_eq!(store.shared.read(|_| std::future::ready(Ok(((), 1)))).await, Err(ReadError::Closed));
+        }
     }
 }
