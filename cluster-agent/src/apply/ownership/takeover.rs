@@ -3,6 +3,8 @@
 //! Server-side apply removes a field when its only owner omits it. The rollout therefore first takes ownership of the
 //! fields to remove, which changes no values. The following apply can be dry-run and makes all changes at once.
 
+use std::borrow::Cow;
+
 use crds::WORKLOAD_MANAGER_PREFIX;
 use field_ownership::handover::{HELM, KUBECTL, KUBECTL_CLIENT, LAST_APPLIED, is_handed_over, release_metadata};
 use field_ownership::path::{FieldPath, PathStep};
@@ -48,13 +50,13 @@ impl Adoption {
         predicted_new: Option<&Value>,
     ) -> Option<Value> {
         let (mut stale, new_values) = if let Some(predicted_new) = predicted_new {
-            (self.stale_fields.clone(), predicted_new.clone())
+            (self.stale_fields.clone(), Cow::Borrowed(predicted_new))
         } else {
             // The apply removes each inherited field that the manifest omits.
             let adopted = json!({"apiVersion": live["apiVersion"], "metadata": {"managedFields": self.managed_fields}});
             let applied = FieldSet::applied_by(manager, predicted)?;
             let omitted = FieldSet::applied_by(manager, &adopted)?.minus(&applied);
-            (omitted.minus(&defaulted_fields(live)), applied.project(predicted))
+            (omitted.minus(&defaulted_fields(live)), Cow::Owned(applied.project(predicted)))
         };
         stale.remove(&["metadata"]);
         if stale.is_empty() {
