@@ -59,8 +59,8 @@ pub(super) struct DryRunResults {
 }
 
 impl DryRunResults {
-    /// Returns an existing object as it would be after its adoption and the apply, or `None` if it has no prediction. Stale
-    /// labels and annotations are kept.
+    /// Returns an existing object as it would be after its adoption and the apply, or `None` if it has no prediction. It may
+    /// still have stale labels and annotations.
     pub(super) fn next_content(&self, object: &ObjectRef) -> Option<Value> {
         let adopted = self.adoptions.get(object).and_then(|adoption| adoption.without_stale_fields.as_ref());
         adopted.or_else(|| self.predicted.get(object)).map(PackedJson::unpack)
@@ -292,9 +292,14 @@ impl Applier {
         {
             predicted.edit(|predicted| record_stale_fields(predicted, &ctx.manager, &adoption.stale_if_forced));
         }
-        let without_stale_fields = result.predicted.as_ref().and_then(|predicted| {
-            adoption.predict_content(&ctx.manager, live, &predicted.unpack(), predicted_new.as_ref())
-        });
+        let without_stale_fields = match &result.predicted {
+            Some(predicted) => adoption.remove_stale_fields(&ctx.manager, &predicted.unpack(), predicted_new.as_ref()),
+            None => None,
+        };
+        let without_stale_fields = match without_stale_fields {
+            Some(next) => Some(Box::pin(self.dry_run_update(ctx, &target.object, kind, live, next)).await?),
+            None => None,
+        };
         result.adoption = Some(PlannedAdoption {
             managed_fields: adoption.managed_fields.map(|entries| PackedJson::new(entries.into())),
             without_stale_fields: without_stale_fields.map(PackedJson::new),

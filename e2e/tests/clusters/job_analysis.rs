@@ -11,8 +11,9 @@ use crate::common::agent_token::StolenToken;
 use crate::common::agent_token::Write::{Create, Delete, Patch};
 use crate::common::shared::Group;
 use crate::common::{
-    EAST, V1, V2, V3, WEST, apply, assert_contains_all, assets, controllers, eventually, label_member, member_kubectl,
+    EAST, V1, V2, V3, WEST, apply, assert_contains_all, controllers, eventually, label_member, member_kubectl,
     members_with, rollout_of, shared, wait_for_output, wait_for_phase, wait_for_reason, wait_for_run, wait_for_status,
+    with_served_policy_version,
 };
 use crate::history::assert_check_is_shown;
 
@@ -165,10 +166,7 @@ static JOBS: Group = Group::new(&shared::REPLICATED);
 fn rule_68_sidecar_does_not_delay_a_verdict_or_a_retry() {
     shared::REPLICATED.run(async |playground| {
         let kubectl = member_kubectl(playground, EAST);
-        let mut policy = include_str!("cases/job-sidecar.yaml").to_owned();
-        if assets().await.has_beta_mutating_policies() {
-            policy = policy.replace("k8s.io/v1", "k8s.io/v1beta1");
-        }
+        let policy = with_served_policy_version(include_str!("cases/job-sidecar.yaml")).await;
         kubectl.apply_unvalidated(&policy).await.unwrap();
         let label = "--labels=rollout.example.com/analysis=sidecar-fails";
         let output = "-o=jsonpath={.spec.containers[*].name}";

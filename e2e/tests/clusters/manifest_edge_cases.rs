@@ -12,8 +12,8 @@ mod suspended;
 use std::panic::AssertUnwindSafe;
 
 use crate::common::{
-    CANARY, apply, assets, assignment, eventually, kubectl_on, member_kubectl, start_fleet_early, stop_fleet,
-    wait_for_phase, wait_for_reason, wait_for_run,
+    CANARY, apply, assignment, eventually, kubectl_on, member_kubectl, start_fleet_early, stop_fleet, wait_for_phase,
+    wait_for_reason, wait_for_run, with_served_policy_version,
 };
 use crds::Phase;
 use e2e::harness::TestDir;
@@ -53,10 +53,7 @@ fn revisions_in(text: &str) -> Vec<&str> {
 }
 
 async fn apply_on_members(playground: &Playground, yaml: &str) {
-    let (stable, mut yaml) = ("/v1\nkind: MutatingAdmissionPolicy", yaml.to_owned());
-    if yaml.contains(stable) && assets().await.has_beta_mutating_policies() {
-        yaml = yaml.replace(stable, "/v1beta1\nkind: MutatingAdmissionPolicy");
-    }
+    let yaml = with_served_policy_version(yaml).await;
     for member in MEMBERS {
         let output = member_kubectl(playground, member).apply(&yaml).await.unwrap();
         assert!(output.success, "{}", output.stderr);

@@ -1,6 +1,7 @@
 //! Pod canaries, judged by the pods and the workloads on the members. The agents have the chart's permissions and policies.
 
 mod acceptance;
+mod admission;
 mod case;
 mod disturbances;
 mod limits;

@@ -1,4 +1,4 @@
-//! Dry-run requests for a single object: applying over the live object, and creating it from scratch.
+//! Dry-run requests for a single object: applying over the live object, updating it, and creating it from scratch.
 
 use crds::{ObjectRef, short_sha256};
 use field_ownership::{Baseline, FieldSet};
@@ -35,6 +35,30 @@ impl Applier {
         let body = dry_run_body(ctx, target);
         let options = ApplyOptions { force: true, mode: WriteMode::DryRun };
         objects::apply(&self.client, &target.object, kind, &body, &ctx.manager, options).await
+    }
+
+    /// Returns what the API server would store for an update from `live` to the content, labels and annotations of `next`.
+    /// Only it knows which removed fields come back, as defaults or from an admission webhook.
+    ///
+    /// If it rejects the update, nothing is assumed to come back. That may cost a pod canary, but never skips one.
+    pub(super) async fn dry_run_update(
+        &self,
+        ctx: &SyncContext<'_>,
+        object: &ObjectRef,
+        kind: &Kind,
+        live: &Value,
+        mut next: Value,
+    ) -> Result<Value, Error> {
+        let mut metadata = live["metadata"].clone();
+        for name in ["labels", "annotations"] {
+            metadata[name] = next["metadata"][name].take();
+        }
+        next["metadata"] = metadata;
+        match objects::patch_object(&self.client, object, kind, live, &next, &ctx.manager, WriteMode::DryRun).await {
+            Ok(stored) => Ok(stored.unwrap_or(next)),
+            Err(error) if is_refusal(&error) => Ok(next),
+            Err(source) => Err(Error::Object { object: object.to_string(), source }),
+        }
     }
 
     /// Returns the object that the manifest alone would create, including defaults, or `None` if the API server rejects
@@ -115,12 +139,15 @@ impl Applier {
                 }
                 Ok(Some(predicted_new))
             }
-            Err(error) if error.rejection().or_else(|| error.schema_mismatch()).is_some() || error.is_conflict() => {
-                Ok(None)
-            }
+            Err(error) if is_refusal(&error) => Ok(None),
             Err(source) => Err(Error::Object { object: object.to_string(), source }),
         }
     }
+}
+
+/// Returns true if the API server refused a request for its content, as opposed to being unavailable.
+fn is_refusal(error: &cluster::Error) -> bool {
+    error.rejection().or_else(|| error.schema_mismatch()).is_some() || error.is_conflict()
 }
 
 /// Builds the body for a dry-run apply over the live object.

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 use crds::WORKLOAD_MANAGER_PREFIX;
 use field_ownership::handover::{HELM, KUBECTL, KUBECTL_CLIENT, LAST_APPLIED, is_handed_over, release_metadata};
-use field_ownership::path::{FieldPath, PathStep};
+use field_ownership::path::FieldPath;
 use field_ownership::{
     Baseline, FieldSet, created_list_elements, entry_fields, entry_string, is_same_version, managed_entries,
 };
@@ -37,43 +37,34 @@ pub(crate) struct Adoption {
 }
 
 impl Adoption {
-    /// Returns the object after the adoption and the apply by `manager`, or `None` if the adoption removes nothing outside the
-    /// metadata. Stale labels and annotations are kept.
+    /// Returns `predicted` without the fields that the adoption by `manager` removes, or `None` if all of those are in the
+    /// metadata. The API server may still fill some of them in again.
     ///
     /// `predicted` is the dry run of the apply alone, which keeps the stale fields. If the manifest only omits a variable that
     /// kubectl owns, `predicted` has the old pod template, although the update replaces all pods.
-    pub(crate) fn predict_content(
+    pub(crate) fn remove_stale_fields(
         &self,
         manager: &str,
-        live: &Value,
         predicted: &Value,
         predicted_new: Option<&Value>,
     ) -> Option<Value> {
-        let (mut stale, new_values) = if let Some(predicted_new) = predicted_new {
+        let (stale, new_values) = if let Some(predicted_new) = predicted_new {
             (self.stale_fields.clone(), Cow::Borrowed(predicted_new))
         } else {
             // The apply removes each inherited field that the manifest omits.
-            let adopted = json!({"apiVersion": live["apiVersion"], "metadata": {"managedFields": self.managed_fields}});
+            let adopted =
+                json!({"apiVersion": predicted["apiVersion"], "metadata": {"managedFields": self.managed_fields}});
             let applied = FieldSet::applied_by(manager, predicted)?;
-            let omitted = FieldSet::applied_by(manager, &adopted)?.minus(&applied);
-            (omitted.minus(&defaulted_fields(live)), Cow::Owned(applied.project(predicted)))
+            (FieldSet::applied_by(manager, &adopted)?.minus(&applied), Cow::Owned(applied.project(predicted)))
         };
-        stale.remove(&["metadata"]);
-        if stale.is_empty() {
+        let mut content = stale.clone();
+        content.remove(&["metadata"]);
+        if content.is_empty() {
             return None;
         }
-        let owned = FieldSet::managed_in(live);
-        let paths = stale.paths().into_iter().filter(|path| !is_default(path, &owned));
-        let removed = paths.fold(FieldSet::default(), |all, path| all.union(&FieldSet::atomic(&path)));
+        let removed = stale.paths().iter().fold(FieldSet::default(), |all, path| all.union(&FieldSet::atomic(path)));
         Some(removed.restore_fields(predicted, &removed.project(&new_values)))
     }
-}
-
-/// Returns true if a field has no owner, so that the API server sets it again after a removal, like the `imagePullPolicy` of
-/// another manager's sidecar. A whole list element without an owner is no default: an admission webhook has added it.
-fn is_default(path: &FieldPath, owned: &FieldSet) -> bool {
-    let element = path.0.iter().rposition(PathStep::is_list_element).map(|index| FieldPath(path.0[..=index].to_vec()));
-    !owned.contains_path(path) && element.is_none_or(|element| owned.contains_path(&element))
 }
 
 /// The rollout that adopts an object.

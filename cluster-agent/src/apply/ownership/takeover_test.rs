@@ -85,7 +85,7 @@ fn rule_89_prediction_lacks_the_fields_that_the_adoption_removes() {
     let predict = |is_forced, predicted_new: Option<&Value>| {
         let baseline = predicted_new.map(|predicted_new| baseline(predicted_new, &live));
         let adoption = adopter(is_forced, &|_| true).plan_adoption(&live, baseline);
-        adoption.predict_content(OWN_MANAGER, &live, &predicted, predicted_new)
+        adoption.remove_stale_fields(OWN_MANAGER, &predicted, predicted_new)
     };
     // With a full quota, the API server rejects the dry run that creates a copy.
     for predicted_new in [Some(&created), None] {
@@ -99,7 +99,7 @@ fn rule_89_prediction_keeps_a_sidecar_of_another_manager_but_not_a_stale_injecte
     let predicted_new = recorded_object("without-shim");
     let predict = |live: &Value| {
         let adoption = adopter(true, &|_| true).plan_adoption(live, Some(baseline(&predicted_new, live)));
-        adoption.predict_content(OWN_MANAGER, live, live, Some(&predicted_new)).unwrap()
+        adoption.remove_stale_fields(OWN_MANAGER, live, Some(&predicted_new)).unwrap()
     };
     let mut live = predicted_new.clone();
     let proxy = json!({"name": "proxy", "image": "registry.example.com/proxy:v1", "imagePullPolicy": "IfNotPresent"});
@@ -110,7 +110,9 @@ fn rule_89_prediction_keeps_a_sidecar_of_another_manager_but_not_a_stale_injecte
     let fields = json!({"f:spec": {"f:template": {"f:spec": {"f:containers": containers}}}});
     let entry = json!({"manager": "mesh", "operation": "Apply", "fieldsV1": fields});
     live["metadata"]["managedFields"].as_array_mut().unwrap().push(entry);
-    assert_eq!(predict(&live)["spec"], live["spec"]);
+    // The API server sets the default again.
+    let proxy = json!({"name": "proxy", "image": "registry.example.com/proxy:v1"});
+    assert_eq!(predict(&live)["spec"]["template"]["spec"]["containers"].as_array().unwrap().last(), Some(&proxy));
 }
 
 #[test]
@@ -128,7 +130,7 @@ fn omitted_kubectl_field_resets_to_default() {
         "{:?}",
         path_strings(&forced.stale_fields)
     );
-    let next = forced.predict_content(OWN_MANAGER, &live, &live, Some(&predicted_new)).unwrap();
+    let next = forced.remove_stale_fields(OWN_MANAGER, &live, Some(&predicted_new)).unwrap();
     assert_eq!(next["spec"]["template"]["spec"]["terminationGracePeriodSeconds"], 30);
     let unforced = adopter(false, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
     assert!(unforced.conflicts.iter().any(|stale| stale.to_string() == path), "{unforced:?}");

@@ -27,7 +27,7 @@ use std::ops::Deref;
 use std::path::Path;
 use std::time::Duration;
 
-use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, RolloutAssignment};
+use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Intent, Phase, RolloutAssignment};
 use e2e::assets::{Assets, Tool};
 use e2e::capacity::{self, Reservation};
 use e2e::control_plane::{ControlPlane, Role};
@@ -140,6 +140,28 @@ pub async fn kubectl_on(playground: &Playground, member: &str, arguments: &[&str
 pub async fn assignment(playground: &Playground, member: &str, rollout: &str) -> anyhow::Result<RolloutAssignment> {
     let assignments: Api<RolloutAssignment> = Api::all(playground.member(member)?.client().await?);
     Ok(assignments.get(rollout).await?)
+}
+
+/// Waits until the agents of `members` have applied a rollout's current assignment.
+///
+/// A run that changes nothing succeeds before that (rule 94). Until then, a manual change is no drift, and starts a new run.
+pub async fn wait_until_applied(playground: &Playground, members: &[&str], rollout: &str) {
+    for member in members {
+        eventually(&format!("{member} to apply {rollout}"), || async {
+            let RolloutAssignment { spec, status, .. } = assignment(playground, member, rollout).await?;
+            let status = status.unwrap_or_default();
+            let is_applied =
+                spec.intent == Intent::Apply && status.fence == spec.fence && status.applied_hash.is_some();
+            Ok(if is_applied { Ok(()) } else { Err(format!("{:?}: {status:?}", spec.intent)) })
+        })
+        .await;
+    }
+}
+
+/// Gives the mutating admission policies in `yaml` the API version that the members serve.
+pub async fn with_served_policy_version(yaml: &str) -> String {
+    let version = if assets().await.has_beta_mutating_policies() { "v1beta1" } else { "v1" };
+    yaml.replace("/v1\nkind: MutatingAdmissionPolicy", &format!("/{version}\nkind: MutatingAdmissionPolicy"))
 }
 
 /// Asserts that `text` contains every substring.
