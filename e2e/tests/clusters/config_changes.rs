@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use crate::common::pods::{PodView, Pods, TEMPORARY, apply_objects, delete_workloads, workload};
 use crate::common::{
     CANARY, WEST, apply, assert_contains_all, assignment, controllers, eventually, kubectl_on, rollout_of, shared,
-    wait_for_reason, wait_for_run,
+    wait_for_reason, wait_for_run, wait_until_applied,
 };
 
 /// The color with which a pod never becomes ready.
@@ -63,6 +63,7 @@ async fn change_restarts_in_waves(playground: &Playground) {
     }
     let red = snapshots(playground, name).await;
     release(playground, name, 1, &application(name, "red")).await;
+    wait_until_applied(playground, &[CANARY, WEST], name).await;
     assert_eq!(snapshots(playground, name).await, red, "adoption restarts nothing");
     drift_and_unrelated_revision_restart_nothing(playground, name, 2, "red").await;
 
