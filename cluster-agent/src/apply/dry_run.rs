@@ -36,7 +36,7 @@ const MAX_CONCURRENT_BYTES: u32 = 512 * 1024;
 pub(super) struct PlannedAdoption {
     /// The managed fields to write before applying, or `None` if they need no change.
     pub(super) managed_fields: Option<PackedJson>,
-    /// The predicted object without the stale fields, or `None` if it has none outside the metadata.
+    /// The predicted object without the stale fields, or `None` if the prediction already lacks them.
     pub(super) without_stale_fields: Option<PackedJson>,
 }
 
@@ -59,8 +59,8 @@ pub(super) struct DryRunResults {
 }
 
 impl DryRunResults {
-    /// Returns an existing object as it would be after its adoption and the apply, or `None` if it has no prediction. It may
-    /// still have stale labels and annotations.
+    /// Returns an existing object as it would be after its adoption and the apply, or `None` if it has no prediction. Unless
+    /// it has a pod template, it may still have stale labels and annotations.
     pub(super) fn next_content(&self, object: &ObjectRef) -> Option<Value> {
         let adopted = self.adoptions.get(object).and_then(|adoption| adoption.without_stale_fields.as_ref());
         adopted.or_else(|| self.predicted.get(object)).map(PackedJson::unpack)
@@ -292,10 +292,9 @@ impl Applier {
         {
             predicted.edit(|predicted| record_stale_fields(predicted, &ctx.manager, &adoption.stale_if_forced));
         }
-        let without_stale_fields = match &result.predicted {
-            Some(predicted) => adoption.remove_stale_fields(&ctx.manager, &predicted.unpack(), predicted_new.as_ref()),
-            None => None,
-        };
+        let without_stale_fields = result.predicted.as_ref().and_then(|predicted| {
+            adoption.remove_stale_fields(&ctx.manager, &predicted.unpack(), predicted_new.as_ref())
+        });
         let without_stale_fields = match without_stale_fields {
             Some(next) => Some(Box::pin(self.dry_run_update(ctx, &target.object, kind, live, next)).await?),
             None => None,

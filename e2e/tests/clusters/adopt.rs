@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::common::pods::{PodView, Pods, TEMPORARY, apply_objects, delete_workloads, workload};
 use crate::common::{
     EAST, WEST, assert_contains_all, assert_fails, assets, assignment, eventually, kubectl_on, label_member, shared,
-    status, wait_for_reason, wait_for_run,
+    status, wait_for_reason, wait_for_run, wait_until_applied,
 };
 
 /// Writes a kubeconfig with the contexts of all members, and returns its path.
@@ -143,6 +143,7 @@ fn rule_94_adopted_workload_keeps_the_replica_count_of_its_autoscaler() {
         plugin.ok(&command.split_whitespace().collect::<Vec<_>>()).await.unwrap();
         playground.kubectl().ok(&["apply", "-f", &directory]).await.unwrap();
         wait_for_run(playground, "search", 1, Phase::Succeeded).await;
+        wait_until_applied(playground, &[WEST], "search").await;
         assert_eq!(pods.list_uids().await, before);
 
         autoscale(playground, 3).await;

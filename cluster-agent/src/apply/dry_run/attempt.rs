@@ -56,7 +56,8 @@ impl Applier {
         next["metadata"] = metadata;
         match objects::patch_object(&self.client, object, kind, live, &next, &ctx.manager, WriteMode::DryRun).await {
             Ok(stored) => Ok(stored.unwrap_or(next)),
-            Err(error) if is_refusal(&error) => Ok(next),
+            // The revision may repair the webhook.
+            Err(error) if is_refusal(&error) || error.webhook_failure().is_some() => Ok(next),
             Err(source) => Err(Error::Object { object: object.to_string(), source }),
         }
     }

@@ -37,8 +37,8 @@ pub(crate) struct Adoption {
 }
 
 impl Adoption {
-    /// Returns `predicted` without the fields that the adoption by `manager` removes, or `None` if all of those are in the
-    /// metadata. The API server may still fill some of them in again.
+    /// Returns `predicted` without the fields that the adoption by `manager` removes, or `None` if that makes no difference. The
+    /// API server may still fill some of them in again.
     ///
     /// `predicted` is the dry run of the apply alone, which keeps the stale fields. If the manifest only omits a variable that
     /// kubectl owns, `predicted` has the old pod template, although the update replaces all pods.
@@ -48,23 +48,32 @@ impl Adoption {
         predicted: &Value,
         predicted_new: Option<&Value>,
     ) -> Option<Value> {
-        let (stale, new_values) = if let Some(predicted_new) = predicted_new {
+        let (mut stale, new_values) = if let Some(predicted_new) = predicted_new {
             (self.stale_fields.clone(), Cow::Borrowed(predicted_new))
         } else {
-            // The apply removes each inherited field that the manifest omits.
             let adopted =
                 json!({"apiVersion": predicted["apiVersion"], "metadata": {"managedFields": self.managed_fields}});
             let applied = FieldSet::applied_by(manager, predicted)?;
-            (FieldSet::applied_by(manager, &adopted)?.minus(&applied), Cow::Owned(applied.project(predicted)))
+            (omitted_fields(manager, &adopted, &applied)?, Cow::Owned(applied.project(predicted)))
         };
-        let mut content = stale.clone();
-        content.remove(&["metadata"]);
-        if content.is_empty() {
-            return None;
+        // A workload's labels and annotations can tell an admission webhook to change its pod template.
+        if predicted["spec"]["template"].is_null() {
+            stale.remove(&["metadata"]);
         }
         let removed = stale.paths().iter().fold(FieldSet::default(), |all, path| all.union(&FieldSet::atomic(path)));
-        Some(removed.restore_fields(predicted, &removed.project(&new_values)))
+        Some(removed.restore_fields(predicted, &removed.project(&new_values))).filter(|next| next != predicted)
     }
+}
+
+/// Returns the fields that an apply by `manager` removes from `adopted`: those that it omits, and that no other manager uses.
+fn omitted_fields(manager: &str, adopted: &Value, applied: &FieldSet) -> Option<FieldSet> {
+    let others = managed_entries(adopted).filter(|entry| entry_string(entry, "manager") != manager);
+    let others = others.fold(FieldSet::default(), |all, entry| all.union(&entry_fields(entry)));
+    let mut omitted = FieldSet::applied_by(manager, adopted)?.minus(applied);
+    for path in omitted.paths().iter().filter(|path| others.contains_path(path)) {
+        omitted.remove_path(&path.0);
+    }
+    Some(omitted)
 }
 
 /// The rollout that adopts an object.

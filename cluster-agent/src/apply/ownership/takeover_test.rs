@@ -116,6 +116,25 @@ fn rule_89_prediction_keeps_a_sidecar_of_another_manager_but_not_a_stale_injecte
 }
 
 #[test]
+fn rule_89_prediction_without_a_copy_keeps_what_another_manager_added_to_an_empty_field() {
+    let entry = |manager: &str, operation: &str, pod: Value| {
+        let fields = json!({"f:spec": {"f:template": {"f:spec": pod}}});
+        json!({"manager": manager, "operation": operation, "apiVersion": "apps/v1", "fieldsV1": fields})
+    };
+    let pod = json!({"hostname": "app", "securityContext": {"runAsUser": 1}});
+    let mut live = json!({"apiVersion": "apps/v1", "kind": "Deployment", "spec": {"template": {"spec": pod}}});
+    let mut entries = vec![
+        entry(KUBECTL_CLIENT, "Update", json!({"f:hostname": {}, "f:securityContext": {}})),
+        entry("kubectl-edit", "Update", json!({"f:securityContext": {"f:runAsUser": {}}})),
+    ];
+    live["metadata"] = json!({"managedFields": entries});
+    let adoption = adopter(true, &|_| true).plan_adoption(&live, None);
+    entries.push(entry(OWN_MANAGER, "Apply", json!({"f:hostname": {}})));
+    live["metadata"] = json!({"managedFields": entries});
+    assert_eq!(adoption.remove_stale_fields(OWN_MANAGER, &live, None), None);
+}
+
+#[test]
 fn omitted_kubectl_field_resets_to_default() {
     let live = recorded_object("kubectl");
     let mut predicted_new = recorded_object("without-shim");

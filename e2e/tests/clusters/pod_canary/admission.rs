@@ -28,7 +28,11 @@ fn rule_89_injected_fields_have_a_canary_only_if_they_change() {
         })
         .await;
 
-        tokio::join!(Box::pin(trigger_is_removed(playground)), Box::pin(trigger_has_another_owner(playground)));
+        tokio::join!(
+            Box::pin(remove_annotation(playground, "pods-untraced", "example.com/trace", "")),
+            Box::pin(remove_annotation(playground, "pods-opted-out", "example.com/no-trace", "true")),
+            Box::pin(trigger_has_another_owner(playground)),
+        );
         kubectl.ok_with_input(&["delete", "-f-"], &policy).await.unwrap();
         clean_up(playground).await;
     });
@@ -49,15 +53,14 @@ async fn create<'a>(playground: &'a Playground, name: &str, object: &Value) -> C
     case
 }
 
-/// The manifests have the same pod template, but the new pods lack the injected annotation.
-async fn trigger_is_removed(playground: &Playground) {
-    let name = "pods-untraced";
-    let case = create(playground, name, &annotated(name, "example.com/trace")).await;
+/// The manifests have the same pod template, but the policy's annotation in it changes to `traced`.
+async fn remove_annotation(playground: &Playground, name: &str, annotation: &str, traced: &str) {
+    let case = create(playground, name, &annotated(name, annotation)).await;
     let next = workload("Deployment", name, "v1", deployment_spec(3));
     case.release_payload(&format!("forceConflicts: true\n  manifests: [{next}]"), ONE_POD).await;
     case.wait_for_step(1, &[("v1", 4)]).await;
-    let output = "-o=jsonpath={.spec.template.metadata.annotations}/{.status.updatedReplicas}";
-    wait_for_output(&case.kubectl(), &["get", "-n", "shop", "deployment", name, output], "/1").await;
+    let output = "-o=jsonpath={.spec.template.metadata.annotations.traced}/{.status.updatedReplicas}";
+    wait_for_output(&case.kubectl(), &["get", "-n", "shop", "deployment", name, output], &format!("{traced}/1")).await;
 }
 
 /// The adoption removes the injected container, and the policy adds it again in the same request. If the agent expected new

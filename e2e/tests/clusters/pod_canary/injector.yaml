@@ -1,4 +1,5 @@
 # Like a tracing operator, this policy adds to the pod templates of the Deployments that ask for it with an annotation.
+# One Deployment is traced unless it opts out.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata: {name: injector}
@@ -7,19 +8,20 @@ spec:
   reinvocationPolicy: Never
   matchConstraints:
     resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [deployments]}]
-  matchConditions:
-    - {name: annotated, expression: has(object.metadata.annotations)}
+  variables:
+    - {name: annotations, expression: "has(object.metadata.annotations) ? object.metadata.annotations : {}"}
   mutations:
     - patchType: JSONPatch
       jsonPatch:
         expression: >-
-          "example.com/trace" in object.metadata.annotations
+          "example.com/trace" in variables.annotations
+          || (object.metadata.name == "pods-opted-out" && !("example.com/no-trace" in variables.annotations))
           ? [JSONPatch{op: "add", path: "/spec/template/metadata/annotations", value: {"traced": "true"}}]
           : []
     - patchType: JSONPatch
       jsonPatch:
         expression: >-
-          "example.com/proxy" in object.metadata.annotations && size(object.spec.template.spec.containers) == 1
+          "example.com/proxy" in variables.annotations && size(object.spec.template.spec.containers) == 1
           ? [JSONPatch{op: "add", path: "/spec/template/spec/containers/-",
                        value: {"name": "proxy", "image": "registry.example.com/proxy:v1"}}]
           : []
