@@ -287,18 +287,18 @@ impl Applier {
         if !messages.is_empty() {
             result.conflicts = Some(rejections::conflict_message(&target.object, messages));
         }
-        if !adoption.stale_if_forced.is_empty()
-            && let Some(predicted) = result.predicted.as_mut()
-        {
-            predicted.edit(|predicted| record_stale_fields(predicted, &ctx.manager, &adoption.stale_if_forced));
-        }
         let without_stale_fields = result.predicted.as_ref().and_then(|predicted| {
-            adoption.remove_stale_fields(&ctx.manager, &predicted.unpack(), predicted_new.as_ref())
+            adoption.remove_stale_fields(&ctx.manager, &predicted.unpack(), predicted_new.is_some())
         });
         let without_stale_fields = match without_stale_fields {
             Some(next) => Some(Box::pin(self.dry_run_update(ctx, &target.object, kind, live, next)).await?),
             None => None,
         };
+        if !adoption.stale_if_forced.is_empty()
+            && let Some(predicted) = result.predicted.as_mut()
+        {
+            predicted.edit(|predicted| record_stale_fields(predicted, &ctx.manager, &adoption.stale_if_forced));
+        }
         result.adoption = Some(PlannedAdoption {
             managed_fields: adoption.managed_fields.map(|entries| PackedJson::new(entries.into())),
             without_stale_fields: without_stale_fields.map(PackedJson::new),

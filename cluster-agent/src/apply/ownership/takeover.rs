@@ -3,8 +3,6 @@
 //! Server-side apply removes a field when its only owner omits it. The rollout therefore first takes ownership of the
 //! fields to remove, which changes no values. The following apply can be dry-run and makes all changes at once.
 
-use std::borrow::Cow;
-
 use crds::WORKLOAD_MANAGER_PREFIX;
 use field_ownership::handover::{HELM, KUBECTL, KUBECTL_CLIENT, LAST_APPLIED, is_handed_over, release_metadata};
 use field_ownership::path::FieldPath;
@@ -42,38 +40,28 @@ impl Adoption {
     ///
     /// `predicted` is the dry run of the apply alone, which keeps the stale fields. If the manifest only omits a variable that
     /// kubectl owns, `predicted` has the old pod template, although the update replaces all pods.
-    pub(crate) fn remove_stale_fields(
-        &self,
-        manager: &str,
-        predicted: &Value,
-        predicted_new: Option<&Value>,
-    ) -> Option<Value> {
-        let (mut stale, new_values) = if let Some(predicted_new) = predicted_new {
-            (self.stale_fields.clone(), Cow::Borrowed(predicted_new))
+    /// `is_stale_known` is false if the adoption was planned without a baseline.
+    pub(crate) fn remove_stale_fields(&self, manager: &str, predicted: &Value, is_stale_known: bool) -> Option<Value> {
+        let entries = self.managed_fields.clone().unwrap_or_else(|| managed_entries(predicted).cloned().collect());
+        let adopted = json!({"apiVersion": predicted["apiVersion"], "metadata": {"managedFields": entries}});
+        let applied = FieldSet::applied_by(manager, predicted)?;
+        let mut stale = if is_stale_known {
+            self.stale_fields.clone()
         } else {
-            let adopted =
-                json!({"apiVersion": predicted["apiVersion"], "metadata": {"managedFields": self.managed_fields}});
-            let applied = FieldSet::applied_by(manager, predicted)?;
-            (omitted_fields(manager, &adopted, &applied)?, Cow::Owned(applied.project(predicted)))
+            // The apply removes each inherited field that the manifest omits.
+            FieldSet::applied_by(manager, &adopted)?.minus(&applied)
         };
         // A workload's labels and annotations can tell an admission webhook to change its pod template.
         if predicted["spec"]["template"].is_null() {
             stale.remove(&["metadata"]);
         }
         let removed = stale.paths().iter().fold(FieldSet::default(), |all, path| all.union(&FieldSet::atomic(path)));
-        Some(removed.restore_fields(predicted, &removed.project(&new_values))).filter(|next| next != predicted)
+        // What still has an owner stays, like another manager's sidecar when only its defaults are stale.
+        let others = managed_entries(&adopted).filter(|entry| entry_string(entry, "manager") != manager);
+        let owned = others.fold(applied, |all, entry| all.union(&entry_fields(entry)));
+        let next = removed.restore_fields(predicted, &removed.project(&owned.project(predicted)));
+        (next != *predicted).then_some(next)
     }
-}
-
-/// Returns the fields that an apply by `manager` removes from `adopted`: those that it omits, and that no other manager uses.
-fn omitted_fields(manager: &str, adopted: &Value, applied: &FieldSet) -> Option<FieldSet> {
-    let others = managed_entries(adopted).filter(|entry| entry_string(entry, "manager") != manager);
-    let others = others.fold(FieldSet::default(), |all, entry| all.union(&entry_fields(entry)));
-    let mut omitted = FieldSet::applied_by(manager, adopted)?.minus(applied);
-    for path in omitted.paths().iter().filter(|path| others.contains_path(path)) {
-        omitted.remove_path(&path.0);
-    }
-    Some(omitted)
 }
 
 /// The rollout that adopts an object.

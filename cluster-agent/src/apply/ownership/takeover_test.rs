@@ -72,26 +72,37 @@ fn kubectl_fields_are_removed_when_forced_and_conflict_otherwise() {
     assert!(unforced.conflicts.iter().any(|path| path.to_string().contains("shim")), "{unforced:?}");
 }
 
+/// Returns `live` after an apply that changes only its owners. `created` is the object that the manifest would create.
+fn with_applied_fields(live: &Value, created: &Value) -> Value {
+    let mut predicted = live.clone();
+    predicted["metadata"]["managedFields"] = managed_entries(live)
+        .filter(|entry| entry_string(entry, "manager") != OWN_MANAGER)
+        .chain(managed_entries(created))
+        .cloned()
+        .collect();
+    predicted
+}
+
 #[test]
 fn rule_89_prediction_lacks_the_fields_that_the_adoption_removes() {
     let live = recorded_object("kubectl");
     let created = recorded_object("without-shim");
     // The apply alone changes only the image and the owners.
-    let mut predicted = live.clone();
+    let mut predicted = with_applied_fields(&live, &created);
     let containers = predicted["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap();
     let app = containers.iter_mut().find(|container| container["name"] == "app").unwrap();
     app["image"] = "registry.example.com/storefront:v2".into();
-    predicted["metadata"]["managedFields"].as_array_mut().unwrap().extend(managed_entries(&created).cloned());
     let predict = |is_forced, predicted_new: Option<&Value>| {
         let baseline = predicted_new.map(|predicted_new| baseline(predicted_new, &live));
         let adoption = adopter(is_forced, &|_| true).plan_adoption(&live, baseline);
-        adoption.remove_stale_fields(OWN_MANAGER, &predicted, predicted_new)
+        adoption.remove_stale_fields(OWN_MANAGER, &predicted, predicted_new.is_some())
     };
-    // With a full quota, the API server rejects the dry run that creates a copy.
-    for predicted_new in [Some(&created), None] {
-        assert_eq!(predict(true, predicted_new).unwrap()["spec"], created["spec"]);
-        assert_eq!(predict(false, predicted_new), None);
-    }
+    assert_eq!(predict(true, Some(&created)).unwrap()["spec"], created["spec"]);
+    assert_eq!(predict(false, Some(&created)), None);
+    // With a full quota, the API server rejects the dry run that creates a copy. The defaults then go too.
+    let manifest = FieldSet::applied_by(OWN_MANAGER, &created).unwrap().project(&created);
+    assert_eq!(predict(true, None).unwrap()["spec"], manifest["spec"]);
+    assert_eq!(predict(false, None), None);
 }
 
 #[test]
@@ -99,7 +110,7 @@ fn rule_89_prediction_keeps_a_sidecar_of_another_manager_but_not_a_stale_injecte
     let predicted_new = recorded_object("without-shim");
     let predict = |live: &Value| {
         let adoption = adopter(true, &|_| true).plan_adoption(live, Some(baseline(&predicted_new, live)));
-        adoption.remove_stale_fields(OWN_MANAGER, live, Some(&predicted_new)).unwrap()
+        adoption.remove_stale_fields(OWN_MANAGER, live, true).unwrap()
     };
     let mut live = predicted_new.clone();
     let proxy = json!({"name": "proxy", "image": "registry.example.com/proxy:v1", "imagePullPolicy": "IfNotPresent"});
@@ -131,7 +142,7 @@ fn rule_89_prediction_without_a_copy_keeps_what_another_manager_added_to_an_empt
     let adoption = adopter(true, &|_| true).plan_adoption(&live, None);
     entries.push(entry(OWN_MANAGER, "Apply", json!({"f:hostname": {}})));
     live["metadata"] = json!({"managedFields": entries});
-    assert_eq!(adoption.remove_stale_fields(OWN_MANAGER, &live, None), None);
+    assert_eq!(adoption.remove_stale_fields(OWN_MANAGER, &live, false), None);
 }
 
 #[test]
@@ -149,8 +160,8 @@ fn omitted_kubectl_field_resets_to_default() {
         "{:?}",
         path_strings(&forced.stale_fields)
     );
-    let next = forced.remove_stale_fields(OWN_MANAGER, &live, Some(&predicted_new)).unwrap();
-    assert_eq!(next["spec"]["template"]["spec"]["terminationGracePeriodSeconds"], 30);
+    let next = forced.remove_stale_fields(OWN_MANAGER, &with_applied_fields(&live, &predicted_new), true).unwrap();
+    assert_eq!(next["spec"]["template"]["spec"].get("terminationGracePeriodSeconds"), None);
     let unforced = adopter(false, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
     assert!(unforced.conflicts.iter().any(|stale| stale.to_string() == path), "{unforced:?}");
     // A defaulted field is not a conflict.

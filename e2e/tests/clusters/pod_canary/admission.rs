@@ -63,12 +63,17 @@ async fn remove_annotation(playground: &Playground, name: &str, annotation: &str
     wait_for_output(&case.kubectl(), &["get", "-n", "shop", "deployment", name, output], &format!("{traced}/1")).await;
 }
 
-/// The adoption removes the injected container, and the policy adds it again in the same request. If the agent expected new
-/// pods, the run would hold, because a `Recreate` Deployment can have no canary.
+/// The adoption removes the injected container and the defaults of a sidecar, and the API server adds both again in the same
+/// request. If the agent expected new pods, the run would hold, because a `Recreate` Deployment can have no canary.
 async fn trigger_has_another_owner(playground: &Playground) {
     let name = "pods-proxied";
     let object = workload("Deployment", name, "v1", json!({"replicas": 2, "strategy": {"type": "Recreate"}}));
     let case = create(playground, name, &object).await;
+    let pod = json!({"containers": [{"name": "logs", "image": "registry.example.com/logs:v1"}]});
+    let mut sidecar = json!({"apiVersion": "apps/v1", "kind": "Deployment", "spec": {"template": {"spec": pod}}});
+    sidecar["metadata"] = json!({"namespace": "shop", "name": name});
+    let apply = ["apply", "--server-side", "--field-manager=logging", "-f-"];
+    case.kubectl().ok_with_input(&apply, &sidecar.to_string()).await.unwrap();
     case.run(&["annotate", "deployment", name, "example.com/proxy=true"]).await;
     case.run(&["rollout", "status", "deployment", name]).await;
     let template = case.read().await["spec"]["template"].clone();

@@ -21,7 +21,8 @@ spec:
     - patchType: JSONPatch
       jsonPatch:
         expression: >-
-          "example.com/proxy" in variables.annotations && size(object.spec.template.spec.containers) == 1
+          "example.com/proxy" in variables.annotations
+          && !object.spec.template.spec.containers.exists(container, container.name == "proxy")
           ? [JSONPatch{op: "add", path: "/spec/template/spec/containers/-",
                        value: {"name": "proxy", "image": "registry.example.com/proxy:v1"}}]
           : []
