@@ -287,9 +287,10 @@ impl Applier {
         if !messages.is_empty() {
             result.conflicts = Some(rejections::conflict_message(&target.object, messages));
         }
-        let without_stale_fields = result.predicted.as_ref().and_then(|predicted| {
-            adoption.remove_stale_fields(&ctx.manager, &predicted.unpack(), predicted_new.is_some())
-        });
+        let without_stale_fields = result
+            .predicted
+            .as_ref()
+            .and_then(|predicted| adoption.remove_stale_fields(&ctx.manager, &predicted.unpack()));
         let without_stale_fields = match without_stale_fields {
             Some(next) => Some(Box::pin(self.dry_run_update(ctx, &target.object, kind, live, next)).await?),
             None => None,

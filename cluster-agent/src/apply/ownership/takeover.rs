@@ -40,26 +40,29 @@ impl Adoption {
     ///
     /// `predicted` is the dry run of the apply alone, which keeps the stale fields. If the manifest only omits a variable that
     /// kubectl owns, `predicted` has the old pod template, although the update replaces all pods.
-    /// `is_stale_known` is false if the adoption was planned without a baseline.
-    pub(crate) fn remove_stale_fields(&self, manager: &str, predicted: &Value, is_stale_known: bool) -> Option<Value> {
-        let entries = self.managed_fields.clone().unwrap_or_else(|| managed_entries(predicted).cloned().collect());
-        let adopted = json!({"apiVersion": predicted["apiVersion"], "metadata": {"managedFields": entries}});
+    pub(crate) fn remove_stale_fields(&self, manager: &str, predicted: &Value) -> Option<Value> {
+        let entries = self.managed_fields.as_ref()?;
         let applied = FieldSet::applied_by(manager, predicted)?;
-        let mut stale = if is_stale_known {
-            self.stale_fields.clone()
-        } else {
-            // The apply removes each inherited field that the manifest omits.
-            FieldSet::applied_by(manager, &adopted)?.minus(&applied)
-        };
+        let mut adopted = predicted.clone();
+        adopted["metadata"]["managedFields"] = entries.clone().into();
+        // The apply removes each inherited field that the manifest omits.
+        let mut omitted = FieldSet::applied_by(manager, &adopted)?.minus(&applied);
         // A workload's labels and annotations can tell an admission webhook to change its pod template.
         if predicted["spec"]["template"].is_null() {
-            stale.remove(&["metadata"]);
+            omitted.remove(&["metadata"]);
         }
-        let removed = stale.paths().iter().fold(FieldSet::default(), |all, path| all.union(&FieldSet::atomic(path)));
-        // What still has an owner stays, like another manager's sidecar when only its defaults are stale.
-        let others = managed_entries(&adopted).filter(|entry| entry_string(entry, "manager") != manager);
-        let owned = others.fold(applied, |all, entry| all.union(&entry_fields(entry)));
-        let next = removed.restore_fields(predicted, &removed.project(&owned.project(predicted)));
+        let removed = omitted.paths().iter().fold(FieldSet::default(), |all, path| all.union(&FieldSet::atomic(path)));
+
+        // What has another owner stays, like a sidecar whose defaults are stale. Editing a list element does not keep it.
+        let others = || entries.iter().filter(|entry| entry_string(entry, "manager") != manager);
+        let created: Vec<FieldPath> = others().flat_map(created_list_elements).collect();
+        let mut kept = others().fold(applied.clone(), |all, entry| all.union(&entry_fields(entry)));
+        for element in removed.element_paths() {
+            if !applied.contains_path(&element) && !created.contains(&element) {
+                kept.remove_path(&element.0);
+            }
+        }
+        let next = removed.restore_fields(predicted, &removed.project(&kept.project(&adopted)));
         (next != *predicted).then_some(next)
     }
 }

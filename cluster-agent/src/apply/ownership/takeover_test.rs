@@ -95,7 +95,7 @@ fn rule_89_prediction_lacks_the_fields_that_the_adoption_removes() {
     let predict = |is_forced, predicted_new: Option<&Value>| {
         let baseline = predicted_new.map(|predicted_new| baseline(predicted_new, &live));
         let adoption = adopter(is_forced, &|_| true).plan_adoption(&live, baseline);
-        adoption.remove_stale_fields(OWN_MANAGER, &predicted, predicted_new.is_some())
+        adoption.remove_stale_fields(OWN_MANAGER, &predicted)
     };
     assert_eq!(predict(true, Some(&created)).unwrap()["spec"], created["spec"]);
     assert_eq!(predict(false, Some(&created)), None);
@@ -110,7 +110,7 @@ fn rule_89_prediction_keeps_a_sidecar_of_another_manager_but_not_a_stale_injecte
     let predicted_new = recorded_object("without-shim");
     let predict = |live: &Value| {
         let adoption = adopter(true, &|_| true).plan_adoption(live, Some(baseline(&predicted_new, live)));
-        adoption.remove_stale_fields(OWN_MANAGER, live, true).unwrap()
+        adoption.remove_stale_fields(OWN_MANAGER, live).unwrap()
     };
     let mut live = predicted_new.clone();
     let proxy = json!({"name": "proxy", "image": "registry.example.com/proxy:v1", "imagePullPolicy": "IfNotPresent"});
@@ -126,23 +126,61 @@ fn rule_89_prediction_keeps_a_sidecar_of_another_manager_but_not_a_stale_injecte
     assert_eq!(predict(&live)["spec"]["template"]["spec"]["containers"].as_array().unwrap().last(), Some(&proxy));
 }
 
+fn pod_entry(manager: &str, operation: &str, pod: &str) -> Value {
+    let fields = json!({"f:spec": {"f:template": {"f:spec": yaml(pod)}}});
+    json!({"manager": manager, "operation": operation, "apiVersion": "apps/v1", "fieldsV1": fields})
+}
+
+fn yaml(text: &str) -> Value {
+    crds::yaml::from_str(text).unwrap()
+}
+
+fn deployment(pod: &str, entries: &[Value]) -> Value {
+    let spec = json!({"template": {"spec": yaml(pod)}});
+    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"managedFields": entries}, "spec": spec})
+}
+
+/// Returns the predicted pod spec after a forced adoption by a manifest with the fields `applied`. `created` is the pod spec of
+/// the dry-run copy, if there is one.
+fn predict_pod(pod: &str, entries: &[Value], applied: &str, created: Option<&str>) -> Value {
+    let live = deployment(pod, entries);
+    let applied = [pod_entry(OWN_MANAGER, "Apply", applied)];
+    let created = created.map(|pod| deployment(pod, &applied));
+    let adoption = adopter(true, &|_| true).plan_adoption(&live, created.as_ref().map(|new| baseline(new, &live)));
+    let predicted = deployment(pod, &[entries, &applied].concat());
+    adoption.remove_stale_fields(OWN_MANAGER, &predicted).unwrap_or(predicted)["spec"]["template"]["spec"].take()
+}
+
 #[test]
-fn rule_89_prediction_without_a_copy_keeps_what_another_manager_added_to_an_empty_field() {
-    let entry = |manager: &str, operation: &str, pod: Value| {
-        let fields = json!({"f:spec": {"f:template": {"f:spec": pod}}});
-        json!({"manager": manager, "operation": operation, "apiVersion": "apps/v1", "fieldsV1": fields})
-    };
-    let pod = json!({"hostname": "app", "securityContext": {"runAsUser": 1}});
-    let mut live = json!({"apiVersion": "apps/v1", "kind": "Deployment", "spec": {"template": {"spec": pod}}});
-    let mut entries = vec![
-        entry(KUBECTL_CLIENT, "Update", json!({"f:hostname": {}, "f:securityContext": {}})),
-        entry("kubectl-edit", "Update", json!({"f:securityContext": {"f:runAsUser": {}}})),
+fn rule_89_prediction_keeps_only_the_owned_fields_of_a_map_that_was_empty() {
+    const POD: &str = "{hostname: app, securityContext: {runAsUser: 1}}";
+    const EMPTIED: &str = "{hostname: app, securityContext: {}}";
+    const WITH_EMPTY_MAP: &str = "{'f:hostname': {}, 'f:securityContext': {}}";
+    const USER: &str = "{'f:securityContext': {'f:runAsUser': {}}}";
+    const HOSTNAME: &str = "{'f:hostname': {}}";
+    let edited = [pod_entry(KUBECTL_CLIENT, "Update", WITH_EMPTY_MAP), pod_entry("kubectl-edit", "Update", USER)];
+    assert_eq!(predict_pod(POD, &edited, HOSTNAME, None), yaml(POD));
+
+    // The API server adds the empty map again.
+    let restored = [pod_entry("kubectl-create", "Update", WITH_EMPTY_MAP), pod_entry(OWN_MANAGER, "Update", USER)];
+    assert_eq!(predict_pod(POD, &restored, HOSTNAME, Some("{hostname: app}")), yaml("{hostname: app}"));
+
+    let injected = [pod_entry(KUBECTL, "Apply", WITH_EMPTY_MAP)];
+    assert_eq!(predict_pod(POD, &injected, WITH_EMPTY_MAP, Some(EMPTIED)), yaml("{hostname: app}"));
+}
+
+#[test]
+fn rule_89_prediction_lacks_an_omitted_list_element_that_another_manager_has_edited() {
+    let volume = |fields: &str| format!(r#"{{'f:hostname': {{}}, 'f:volumes': {{'k:{{"name":"a"}}': {fields}}}}}"#);
+    let entries = [
+        pod_entry(KUBECTL, "Apply", &volume("{.: {}, 'f:name': {}}")),
+        pod_entry("kubectl-edit", "Update", &volume("{'f:emptyDir': {}}")),
     ];
-    live["metadata"] = json!({"managedFields": entries});
-    let adoption = adopter(true, &|_| true).plan_adoption(&live, None);
-    entries.push(entry(OWN_MANAGER, "Apply", json!({"f:hostname": {}})));
-    live["metadata"] = json!({"managedFields": entries});
-    assert_eq!(adoption.remove_stale_fields(OWN_MANAGER, &live, false), None);
+    for created in [Some("{hostname: app}"), None] {
+        let next =
+            predict_pod("{hostname: app, volumes: [{name: a, emptyDir: {}}]}", &entries, "{'f:hostname': {}}", created);
+        assert_eq!(next, yaml("{hostname: app}"));
+    }
 }
 
 #[test]
@@ -160,7 +198,7 @@ fn omitted_kubectl_field_resets_to_default() {
         "{:?}",
         path_strings(&forced.stale_fields)
     );
-    let next = forced.remove_stale_fields(OWN_MANAGER, &with_applied_fields(&live, &predicted_new), true).unwrap();
+    let next = forced.remove_stale_fields(OWN_MANAGER, &with_applied_fields(&live, &predicted_new)).unwrap();
     assert_eq!(next["spec"]["template"]["spec"].get("terminationGracePeriodSeconds"), None);
     let unforced = adopter(false, &|_| true).plan_adoption(&live, Some(baseline(&predicted_new, &live)));
     assert!(unforced.conflicts.iter().any(|stale| stale.to_string() == path), "{unforced:?}");
