@@ -40,7 +40,7 @@ impl Applier {
     /// Returns what the API server would store for an update from `live` to the content, labels and annotations of `next`.
     /// Only it knows which removed fields come back, as defaults or from an admission webhook.
     ///
-    /// If it rejects the update, nothing is assumed to come back. That may cost a pod canary, but never skips one.
+    /// If it rejects the update, nothing is assumed to come back, which may cost a needless pod canary.
     pub(super) async fn dry_run_update(
         &self,
         ctx: &SyncContext<'_>,
