@@ -7,6 +7,7 @@ pub(crate) mod staged;
 use std::collections::BTreeMap;
 
 use crds::deletion::{FORCE_ANNOTATION, Retention, allows_replacement, keeps_pods};
+use crds::pod_canary::has_other_content;
 use crds::{ObjectRef, OnDrift};
 use field_ownership::path::FieldPath;
 use field_ownership::{Baseline, FieldSet, managed_entries};
@@ -36,7 +37,7 @@ const MAX_CONCURRENT_BYTES: u32 = 512 * 1024;
 pub(super) struct PlannedAdoption {
     /// The managed fields to write before applying, or `None` if they need no change.
     pub(super) managed_fields: Option<PackedJson>,
-    /// The predicted object without the stale fields, or `None` if the prediction already lacks them.
+    /// The predicted object without the stale fields, or `None` if their removal changes nothing outside the metadata.
     pub(super) without_stale_fields: Option<PackedJson>,
 }
 
@@ -59,8 +60,8 @@ pub(super) struct DryRunResults {
 }
 
 impl DryRunResults {
-    /// Returns an existing object as it would be after its adoption and the apply, or `None` if it has no prediction. Unless
-    /// it has a pod template, it may still have stale labels and annotations.
+    /// Returns an existing object as it would be after its adoption and the apply, or `None` if it has no prediction. It may
+    /// still have stale labels and annotations.
     pub(super) fn next_content(&self, object: &ObjectRef) -> Option<Value> {
         let adopted = self.adoptions.get(object).and_then(|adoption| adoption.without_stale_fields.as_ref());
         adopted.or_else(|| self.predicted.get(object)).map(PackedJson::unpack)
@@ -287,14 +288,13 @@ impl Applier {
         if !messages.is_empty() {
             result.conflicts = Some(rejections::conflict_message(&target.object, messages));
         }
-        let without_stale_fields = result
-            .predicted
-            .as_ref()
-            .and_then(|predicted| adoption.remove_stale_fields(&ctx.manager, &predicted.unpack()));
-        let without_stale_fields = match without_stale_fields {
-            Some(next) => Some(Box::pin(self.dry_run_update(ctx, &target.object, kind, live, next)).await?),
-            None => None,
-        };
+        let mut without_stale_fields = None;
+        if let Some(predicted) = &result.predicted
+            && let Some(next) = adoption.remove_stale_fields(&ctx.manager, &predicted.unpack())
+        {
+            let stored = Box::pin(self.dry_run_update(ctx, &target.object, kind, live, next)).await?;
+            without_stale_fields = has_other_content(&predicted.unpack(), &stored).then_some(stored);
+        }
         if !adoption.stale_if_forced.is_empty()
             && let Some(predicted) = result.predicted.as_mut()
         {

@@ -18,6 +18,7 @@ use crate::common::pods::{TEMPORARY, apply_objects, delete_workloads, workload};
 use crate::common::shared::Group;
 use crate::common::{
     EAST, assert_contains_all, kubectl_on, shared, wait_for_output, wait_for_phase, wait_for_reason, wait_for_status,
+    wait_until_applied,
 };
 use case::{Case, IMAGES_NAMESPACE, ONE_POD, deployment_spec};
 
@@ -194,6 +195,23 @@ fn with_and_without_flag(name: &str) -> (Value, Value) {
 fn rule_89_removal_of_a_field_has_a_canary_at_adoption_and_at_retry() {
     CANARIES.run(async |playground| {
         remove_flag_twice(playground, "pods-removal").await;
+    });
+}
+
+/// The adoption removes only kubectl's last-applied annotation.
+#[test]
+fn rule_94_adoption_from_client_side_apply_needs_no_approval() {
+    CANARIES.run(async |playground| {
+        let mut case = Case::new(playground, EAST, "pods-client-side");
+        case.namespace = "shop";
+        let manifest = workload("Deployment", &case.name, "v1", deployment_spec(2)).to_string();
+        case.kubectl().ok_with_input(&["apply", "-f-"], &manifest).await.unwrap();
+        case.run(&["rollout", "status", "deployment", &case.name]).await;
+        case.record().await;
+        case.release_payload(&format!("forceConflicts: true\n  manifests: [{manifest}]"), ONE_POD).await;
+        wait_for_phase(playground, &case.name, Phase::Succeeded).await;
+        wait_until_applied(playground, &[EAST], &case.name).await;
+        assert_eq!(case.pods().await.list_uids().await, case.uids);
     });
 }
 

@@ -5,7 +5,7 @@ use e2e::playground::Playground;
 use serde_json::{Value, json};
 
 use super::case::{Case, ONE_POD, deployment_spec};
-use super::{WITHOUT_APPROVAL, clean_up};
+use super::clean_up;
 use crate::common::pods::workload;
 use crate::common::{
     EAST, eventually, member_kubectl, shared, wait_for_output, wait_for_phase, wait_until_applied,
@@ -64,7 +64,7 @@ async fn remove_annotation(playground: &Playground, name: &str, annotation: &str
 }
 
 /// The adoption removes the injected container and the defaults of a sidecar, and the API server adds both again in the same
-/// request. If the agent expected new pods, the run would hold, because a `Recreate` Deployment can have no canary.
+/// request. So the run needs no approval, and no canary, which a `Recreate` Deployment could not have.
 async fn trigger_has_another_owner(playground: &Playground) {
     let name = "pods-proxied";
     let object = workload("Deployment", name, "v1", json!({"replicas": 2, "strategy": {"type": "Recreate"}}));
@@ -77,7 +77,7 @@ async fn trigger_has_another_owner(playground: &Playground) {
     case.run(&["annotate", "deployment", name, "example.com/proxy=true"]).await;
     case.run(&["rollout", "status", "deployment", name]).await;
     let template = case.read().await["spec"]["template"].clone();
-    case.release_payload(&format!("forceConflicts: true\n  manifests: [{object}]"), WITHOUT_APPROVAL).await;
+    case.release_payload(&format!("forceConflicts: true\n  manifests: [{object}]"), ONE_POD).await;
     wait_for_phase(playground, name, Phase::Succeeded).await;
     wait_until_applied(playground, &[EAST], name).await;
     assert_eq!(case.read().await["spec"]["template"], template);
