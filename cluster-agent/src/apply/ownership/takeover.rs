@@ -24,7 +24,8 @@ const ENTRY_KEYS: [&str; 4] = ["manager", "operation", "apiVersion", "subresourc
 /// The plan for adopting an existing object.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Adoption {
-    /// Live fields that are removed because the manifest omits them.
+    /// Live fields that are removed because the manifest omits them. `managed_fields` gives them to the rollout.
+    #[cfg(test)]
     pub stale_fields: FieldSet,
     /// Fields that a forced adoption would remove. The snapshot must cover the same fields with or without force.
     pub stale_if_forced: FieldSet,
@@ -47,7 +48,7 @@ impl Adoption {
         adopted["metadata"]["managedFields"] = entries.clone().into();
         // The apply removes each inherited field that the manifest omits.
         let mut omitted = FieldSet::applied_by(manager, &adopted)?.minus(&applied);
-        // A workload's labels and annotations can tell an admission webhook to change its pod template.
+        // A workload's labels and annotations can make an admission webhook change its pod template.
         if predicted["spec"]["template"].is_null() {
             omitted.remove(&["metadata"]);
         }
@@ -100,7 +101,13 @@ impl Adopter<'_> {
         };
         conflicts.remove(&["metadata", "annotations", LAST_APPLIED]);
         let managed = self.next_managed_fields(live, &stale, baseline.is_some());
-        Adoption { stale_fields: stale, stale_if_forced, conflicts: conflicts.paths(), managed_fields: managed }
+        Adoption {
+            #[cfg(test)]
+            stale_fields: stale,
+            stale_if_forced,
+            conflicts: conflicts.paths(),
+            managed_fields: managed,
+        }
     }
 
     /// Returns the stale fields that the adoption may remove.

@@ -122,8 +122,10 @@ fn rule_89_prediction_keeps_a_sidecar_of_another_manager_but_not_a_stale_injecte
     let entry = json!({"manager": "mesh", "operation": "Apply", "fieldsV1": fields});
     live["metadata"]["managedFields"].as_array_mut().unwrap().push(entry);
     // The API server sets the default again.
-    let proxy = json!({"name": "proxy", "image": "registry.example.com/proxy:v1"});
-    assert_eq!(predict(&live)["spec"]["template"]["spec"]["containers"].as_array().unwrap().last(), Some(&proxy));
+    let mut expected = live["spec"].clone();
+    let containers = expected["template"]["spec"]["containers"].as_array_mut().unwrap();
+    containers.last_mut().unwrap().as_object_mut().unwrap().remove("imagePullPolicy");
+    assert_eq!(predict(&live)["spec"], expected);
 }
 
 fn pod_entry(manager: &str, operation: &str, pod: &str) -> Value {
