@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+be4144d5
+    rollout.example.com/release: 0.1.0+849141a7
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -119,7 +119,7 @@ spec:
                       watchdog:
                         description: |-
                           An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
-                          as healthy.
+                          as healthy, once the controller has received any alert.
                         nullable: true
                         properties:
                           alertname:
@@ -174,6 +174,13 @@ spec:
                     x-kubernetes-list-map-keys:
                     - name
                     x-kubernetes-list-type: map
+                  defaultGate:
+                    description: |-
+                      Whether the default gate is measured in addition to what this analysis lists: each workload's success rate, client
+                      errors, traffic and request duration. Beside metrics, alerts or templates, it passes over a workload without
+                      requests, and status.unmeasured says so. With false, only what is listed here is measured. Defaults to true.
+                    nullable: true
+                    type: boolean
                   failureLimit:
                     description: |-
                       The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
@@ -513,10 +520,10 @@ spec:
                     type: string
                   successRate:
                     description: |-
-                      The required request success rate. If the analysis measures nothing else, the controller's default gate
-                      applies (gates.successRate, at least 99.5% unless configured otherwise). Each workload's client errors, traffic
-                      and request duration are also compared with those before the update. With good and total, only the duration is, if its
-                      query is set.
+                      The settings of the default gate. Defaults to gates.successRate of the controller, which requires a success rate of
+                      99.5% unless configured otherwise. Each workload's client errors, traffic and request duration are also compared with
+                      those before the update. If this is set, a workload without request metrics holds the run. good and total replace only
+                      the count of server errors.
                     nullable: true
                     properties:
                       convention:
@@ -534,7 +541,7 @@ spec:
                         description: |-
                           A PromQL query that returns the mean request duration in the same window, in seconds, as one series. It is compared with
                           its value before each cluster's update (see maxSlowdown), so it must select the cluster and the workload as good does.
-                          With good and total but without duration, the duration is not checked.
+                          Defaults to the query of the convention.
                         maxLength: 2048
                         minLength: 1
                         nullable: true
@@ -631,10 +638,6 @@ spec:
                       message: good and total must be set together; omit both to use the controller's default queries
                       reason: FieldValueInvalid
                       rule: has(self.good) == has(self.total)
-                    - fieldPath: .maxSlowdown
-                      message: with good and total, maxSlowdown needs a query in duration
-                      reason: FieldValueInvalid
-                      rule: '!has(self.maxSlowdown) || !has(self.good) || has(self.duration)'
                     - fieldPath: .duration
                       message: duration needs good and total; without them, the duration of the convention is checked
                       reason: FieldValueInvalid
@@ -1195,7 +1198,8 @@ spec:
                         description: |-
                           The time that all clusters must stay healthy before the rollout has Succeeded, as seconds or a string such as
                           90s, 15m or 24h. The soak ends the final step, after any pause and approval of that step. At most 720h. Defaults to
-                          the longest pause in steps. A rollout with an analysis and no pause soaks for 60s if this is unset or 0.
+                          the longest pause in steps. If that or this field is 0 and the last clusters would not be measured, the rollout soaks for 60s,
+                          or for its longest pause if that is shorter.
                         maximum: 2592000.0
                         minimum: 0.0
                         nullable: true
@@ -1448,7 +1452,7 @@ spec:
                                 watchdog:
                                   description: |-
                                     An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
-                                    as healthy.
+                                    as healthy, once the controller has received any alert.
                                   nullable: true
                                   properties:
                                     alertname:
@@ -1503,6 +1507,13 @@ spec:
                               x-kubernetes-list-map-keys:
                               - name
                               x-kubernetes-list-type: map
+                            defaultGate:
+                              description: |-
+                                Whether the default gate is measured in addition to what this analysis lists: each workload's success rate, client
+                                errors, traffic and request duration. Beside metrics, alerts or templates, it passes over a workload without
+                                requests, and status.unmeasured says so. With false, only what is listed here is measured. Defaults to true.
+                              nullable: true
+                              type: boolean
                             failureLimit:
                               description: |-
                                 The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
@@ -1842,10 +1853,10 @@ spec:
                               type: string
                             successRate:
                               description: |-
-                                The required request success rate. If the analysis measures nothing else, the controller's default gate
-                                applies (gates.successRate, at least 99.5% unless configured otherwise). Each workload's client errors, traffic
-                                and request duration are also compared with those before the update. With good and total, only the duration is, if its
-                                query is set.
+                                The settings of the default gate. Defaults to gates.successRate of the controller, which requires a success rate of
+                                99.5% unless configured otherwise. Each workload's client errors, traffic and request duration are also compared with
+                                those before the update. If this is set, a workload without request metrics holds the run. good and total replace only
+                                the count of server errors.
                               nullable: true
                               properties:
                                 convention:
@@ -1863,7 +1874,7 @@ spec:
                                   description: |-
                                     A PromQL query that returns the mean request duration in the same window, in seconds, as one series. It is compared with
                                     its value before each cluster's update (see maxSlowdown), so it must select the cluster and the workload as good does.
-                                    With good and total but without duration, the duration is not checked.
+                                    Defaults to the query of the convention.
                                   maxLength: 2048
                                   minLength: 1
                                   nullable: true
@@ -1960,10 +1971,6 @@ spec:
                                 message: good and total must be set together; omit both to use the controller's default queries
                                 reason: FieldValueInvalid
                                 rule: has(self.good) == has(self.total)
-                              - fieldPath: .maxSlowdown
-                                message: with good and total, maxSlowdown needs a query in duration
-                                reason: FieldValueInvalid
-                                rule: '!has(self.maxSlowdown) || !has(self.good) || has(self.duration)'
                               - fieldPath: .duration
                                 message: duration needs good and total; without them, the duration of the convention is checked
                                 reason: FieldValueInvalid
@@ -2111,8 +2118,8 @@ spec:
                         soak:
                           description: |-
                             The time that all clusters of the stage must stay healthy before the next stage starts, as seconds or a string
-                            such as 90s, 15m or 24h. At most 720h. Defaults to the longest pause in the stage's steps. A stage with an
-                            analysis and no pause soaks for 60s if this is unset or 0.
+                            such as 90s, 15m or 24h. At most 720h. Defaults to the longest pause in the stage's steps. If that or this
+                            field is 0 and the last clusters would not be measured, the stage soaks for 60s, or for its longest pause if that is shorter.
                           maximum: 2592000.0
                           minimum: 0.0
                           nullable: true
@@ -2851,8 +2858,8 @@ spec:
                 type: string
               notMeasured:
                 description: |-
-                  Whether acceptedRevision succeeded although no analysis had passed: its run had no pause or only timers, was expedited,
-                  or changed nothing. Only the health of the pods was checked.
+                  Whether acceptedRevision succeeded although no analysis had passed: its run had nothing to measure or only timers, was
+                  expedited, or changed nothing. Only the health of the pods was checked.
                 type: boolean
               observedGeneration:
                 default: 0
@@ -3300,6 +3307,16 @@ spec:
                   Whether the strategy in strategyRef has approvals. Changing the reference or the clusters, and deleting the
                   rollout, then require the approve verb.
                 type: boolean
+              unmeasured:
+                description: |-
+                  What the gate passed over for acceptedRevision, each with the cause, such as "requests to Deployment shop/worker (no request
+                  series) on cluster prod-eu". At most 8.
+                items:
+                  maxLength: 512
+                  type: string
+                maxItems: 8
+                type: array
+                x-kubernetes-list-type: atomic
               version:
                 description: The display name of that revision, such as an image tag or a chart version. Unset if it has none.
                 maxLength: 64

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+227bc868
+    rollout.example.com/release: 0.1.0+feae7377
   name: rolloutanalysistemplates.rollout.example.com
 spec:
   group: rollout.example.com
@@ -73,7 +73,7 @@ spec:
                   watchdog:
                     description: |-
                       An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
-                      as healthy.
+                      as healthy, once the controller has received any alert.
                     nullable: true
                     properties:
                       alertname:
@@ -461,10 +461,10 @@ spec:
                 type: string
               successRate:
                 description: |-
-                  The required request success rate. If the analysis measures nothing else, the controller's default gate
-                  applies (gates.successRate, at least 99.5% unless configured otherwise). Each workload's client errors, traffic
-                  and request duration are also compared with those before the update. With good and total, only the duration is, if its
-                  query is set.
+                  The settings of the default gate. Defaults to gates.successRate of the controller, which requires a success rate of
+                  99.5% unless configured otherwise. Each workload's client errors, traffic and request duration are also compared with
+                  those before the update. If this is set, a workload without request metrics holds the run. good and total replace only
+                  the count of server errors.
                 nullable: true
                 properties:
                   convention:
@@ -482,7 +482,7 @@ spec:
                     description: |-
                       A PromQL query that returns the mean request duration in the same window, in seconds, as one series. It is compared with
                       its value before each cluster's update (see maxSlowdown), so it must select the cluster and the workload as good does.
-                      With good and total but without duration, the duration is not checked.
+                      Defaults to the query of the convention.
                     maxLength: 2048
                     minLength: 1
                     nullable: true
@@ -579,10 +579,6 @@ spec:
                   message: good and total must be set together; omit both to use the controller's default queries
                   reason: FieldValueInvalid
                   rule: has(self.good) == has(self.total)
-                - fieldPath: .maxSlowdown
-                  message: with good and total, maxSlowdown needs a query in duration
-                  reason: FieldValueInvalid
-                  rule: '!has(self.maxSlowdown) || !has(self.good) || has(self.duration)'
                 - fieldPath: .duration
                   message: duration needs good and total; without them, the duration of the convention is checked
                   reason: FieldValueInvalid

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+03c56044
+    rollout.example.com/release: 0.1.0+dc8c90ed
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -41,7 +41,8 @@ spec:
                     description: |-
                       The time that all clusters must stay healthy before the rollout has Succeeded, as seconds or a string such as
                       90s, 15m or 24h. The soak ends the final step, after any pause and approval of that step. At most 720h. Defaults to
-                      the longest pause in steps. A rollout with an analysis and no pause soaks for 60s if this is unset or 0.
+                      the longest pause in steps. If that or this field is 0 and the last clusters would not be measured, the rollout soaks for 60s,
+                      or for its longest pause if that is shorter.
                     maximum: 2592000.0
                     minimum: 0.0
                     nullable: true
@@ -294,7 +295,7 @@ spec:
                             watchdog:
                               description: |-
                                 An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
-                                as healthy.
+                                as healthy, once the controller has received any alert.
                               nullable: true
                               properties:
                                 alertname:
@@ -349,6 +350,13 @@ spec:
                           x-kubernetes-list-map-keys:
                           - name
                           x-kubernetes-list-type: map
+                        defaultGate:
+                          description: |-
+                            Whether the default gate is measured in addition to what this analysis lists: each workload's success rate, client
+                            errors, traffic and request duration. Beside metrics, alerts or templates, it passes over a workload without
+                            requests, and status.unmeasured says so. With false, only what is listed here is measured. Defaults to true.
+                          nullable: true
+                          type: boolean
                         failureLimit:
                           description: |-
                             The number of failed measurements that are tolerated per metric, or per metric and cluster for per-cluster
@@ -688,10 +696,10 @@ spec:
                           type: string
                         successRate:
                           description: |-
-                            The required request success rate. If the analysis measures nothing else, the controller's default gate
-                            applies (gates.successRate, at least 99.5% unless configured otherwise). Each workload's client errors, traffic
-                            and request duration are also compared with those before the update. With good and total, only the duration is, if its
-                            query is set.
+                            The settings of the default gate. Defaults to gates.successRate of the controller, which requires a success rate of
+                            99.5% unless configured otherwise. Each workload's client errors, traffic and request duration are also compared with
+                            those before the update. If this is set, a workload without request metrics holds the run. good and total replace only
+                            the count of server errors.
                           nullable: true
                           properties:
                             convention:
@@ -709,7 +717,7 @@ spec:
                               description: |-
                                 A PromQL query that returns the mean request duration in the same window, in seconds, as one series. It is compared with
                                 its value before each cluster's update (see maxSlowdown), so it must select the cluster and the workload as good does.
-                                With good and total but without duration, the duration is not checked.
+                                Defaults to the query of the convention.
                               maxLength: 2048
                               minLength: 1
                               nullable: true
@@ -806,10 +814,6 @@ spec:
                             message: good and total must be set together; omit both to use the controller's default queries
                             reason: FieldValueInvalid
                             rule: has(self.good) == has(self.total)
-                          - fieldPath: .maxSlowdown
-                            message: with good and total, maxSlowdown needs a query in duration
-                            reason: FieldValueInvalid
-                            rule: '!has(self.maxSlowdown) || !has(self.good) || has(self.duration)'
                           - fieldPath: .duration
                             message: duration needs good and total; without them, the duration of the convention is checked
                             reason: FieldValueInvalid
@@ -957,8 +961,8 @@ spec:
                     soak:
                       description: |-
                         The time that all clusters of the stage must stay healthy before the next stage starts, as seconds or a string
-                        such as 90s, 15m or 24h. At most 720h. Defaults to the longest pause in the stage's steps. A stage with an
-                        analysis and no pause soaks for 60s if this is unset or 0.
+                        such as 90s, 15m or 24h. At most 720h. Defaults to the longest pause in the stage's steps. If that or this
+                        field is 0 and the last clusters would not be measured, the stage soaks for 60s, or for its longest pause if that is shorter.
                       maximum: 2592000.0
                       minimum: 0.0
                       nullable: true

@@ -12,8 +12,8 @@ use super::duration::{Seconds, duration_schema, interval_schema, silence_schema}
 use super::metric::Metric;
 
 /// The metrics that are measured on each updated cluster from the time it is healthy. A failure rolls the run back at
-/// any time, and each pause and soak ends only when they pass. A stage that has an analysis but neither a pause nor a
-/// soak soaks for 60s.
+/// any time, and each pause and soak ends only when they pass. Metrics, alerts and templates add to the default gate,
+/// unless defaultGate is false.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("!(has(self.from) && self.from == 'Member' && has(self.prometheus))").message("prometheus must not be set when from is Member; each agent queries its own --prometheus-url").reason(Reason::FieldValueInvalid).field_path(".prometheus"))]
@@ -50,10 +50,15 @@ pub struct Analysis {
     /// prometheus.address or from: Member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub query_language: Option<QueryLanguage>,
-    /// The required request success rate. If the analysis measures nothing else, the controller's default gate
-    /// applies (gates.successRate, at least 99.5% unless configured otherwise). Each workload's client errors, traffic
-    /// and request duration are also compared with those before the update. With good and total, only the duration is, if its
-    /// query is set.
+    /// Whether the default gate is measured in addition to what this analysis lists: each workload's success rate, client
+    /// errors, traffic and request duration. Beside metrics, alerts or templates, it passes over a workload without
+    /// requests, and status.unmeasured says so. With false, only what is listed here is measured. Defaults to true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_gate: Option<bool>,
+    /// The settings of the default gate. Defaults to gates.successRate of the controller, which requires a success rate of
+    /// 99.5% unless configured otherwise. Each workload's client errors, traffic and request duration are also compared with
+    /// those before the update. If this is set, a workload without request metrics holds the run. good and total replace only
+    /// the count of server errors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub success_rate: Option<SuccessRate>,
     /// Additional metrics, each with its own provider. All of them must pass. At most 16.
@@ -180,7 +185,7 @@ pub struct AlertGate {
     #[schemars(length(min = 1, max = 128), regex(pattern = "^[a-zA-Z_][a-zA-Z0-9_]*$"))]
     pub cluster_label: String,
     /// An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
-    /// as healthy.
+    /// as healthy, once the controller has received any alert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog: Option<Watchdog>,
 }
@@ -230,7 +235,6 @@ pub struct PrometheusRef {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.good) == has(self.total)").message("good and total must be set together; omit both to use the controller's default queries").reason(Reason::FieldValueInvalid).field_path(".good"))]
-#[x_kube(validation = Rule::new("!has(self.maxSlowdown) || !has(self.good) || has(self.duration)").message("with good and total, maxSlowdown needs a query in duration").reason(Reason::FieldValueInvalid).field_path(".maxSlowdown"))]
 #[x_kube(validation = Rule::new("!has(self.duration) || has(self.good)").message("duration needs good and total; without them, the duration of the convention is checked").reason(Reason::FieldValueInvalid).field_path(".duration"))]
 #[x_kube(validation = Rule::new("!(has(self.convention) && has(self.good))").message("set either convention, or good and total").reason(Reason::FieldValueInvalid).field_path(".convention"))]
 #[x_kube(validation = Rule::new("!has(self.minimum) || !self.minimum.matches('^0[.]0*[1-9]')").message("a minimum below 1% would pass almost any release; for a ratio of 0.99, write 99%").reason(Reason::FieldValueInvalid).field_path(".minimum"))]
@@ -254,7 +258,7 @@ pub struct SuccessRate {
     pub total: Option<String>,
     /// A PromQL query that returns the mean request duration in the same window, in seconds, as one series. It is compared with
     /// its value before each cluster's update (see maxSlowdown), so it must select the cluster and the workload as good does.
-    /// With good and total but without duration, the duration is not checked.
+    /// Defaults to the query of the convention.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 2048))]
     pub duration: Option<String>,
@@ -353,6 +357,8 @@ pub struct Percentage(u32);
 
 impl Percentage {
     const ONE_HUNDRED_PERCENT: u32 = 1_000_000;
+    /// 0%.
+    pub const ZERO: Self = Self(0);
     /// The default minimum success rate: 99.5%.
     pub const DEFAULT_MINIMUM: Self = Self(995_000);
 

@@ -58,6 +58,7 @@ impl JsonSchema for RolloutAnalysisTemplateSpec {
         if let Some(fields) = schema["properties"].as_object_mut() {
             fields.remove("templates");
             fields.remove("timerOnly");
+            fields.remove("defaultGate");
         }
         if let Some(rules) = schema["x-kubernetes-validations"].as_array_mut() {
             rules.retain(|rule| rule["fieldPath"] != ".timerOnly");

@@ -18,7 +18,8 @@ pub struct Canary {
     pub steps: Vec<Step>,
     /// The time that all clusters must stay healthy before the rollout has Succeeded, as seconds or a string such as
     /// 90s, 15m or 24h. The soak ends the final step, after any pause and approval of that step. At most 720h. Defaults to
-    /// the longest pause in steps. A rollout with an analysis and no pause soaks for 60s if this is unset or 0.
+    /// the longest pause in steps. If that or this field is 0 and the last clusters would not be measured, the rollout soaks for 60s,
+    /// or for its longest pause if that is shorter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]
     pub soak: Option<Seconds>,

@@ -25,10 +25,15 @@ pub struct ClusterScopeRolloutStatus {
     /// A high-level summary of where the rollout is in its lifecycle.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<Phase>,
-    /// Whether acceptedRevision succeeded although no analysis had passed: its run had no pause or only timers, was expedited,
-    /// or changed nothing. Only the health of the pods was checked.
+    /// Whether acceptedRevision succeeded although no analysis had passed: its run had nothing to measure or only timers, was
+    /// expedited, or changed nothing. Only the health of the pods was checked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub not_measured: bool,
+    /// What the gate passed over for acceptedRevision, each with the cause, such as "requests to Deployment shop/worker (no request
+    /// series) on cluster prod-eu". At most 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8), inner(length(max = 512)), extend("x-kubernetes-list-type" = "atomic"))]
+    pub unmeasured: Vec<String>,
     /// The number of the current run, starting at 1. A run is one attempt to bring the fleet to a revision.
     #[serde(default)]
     pub run: i64,

@@ -78,9 +78,9 @@ gates:
   # Which side queries Prometheus, unless a rollout chooses: `Hub` uses `prometheus` below, and `Member` lets each agent query
   # the Prometheus in its own cluster (`prometheus.url` of the member chart).
   from: Hub
-  # Default analysis for rollouts that define none: `{minimum: "99.5%", minRequests: 100}`. `convention` restricts the search
-  # for metrics to `Prometheus`, `OpenTelemetry`, `Micrometer`, `Grpc`, `Istio` or `Linkerd`. `good` and `total` replace the built-in
-  # queries. They count requests, and run against the first entry of `prometheus.sources`. `duration` adds their mean duration in seconds.
+  # Settings of the default gate, unless a rollout has its own: `{minimum: "99.5%", minRequests: 100}`. `convention` restricts the search
+  # for metrics to `Prometheus`, `OpenTelemetry`, `Micrometer`, `Grpc`, `Istio` or `Linkerd`. `good` and `total` replace the count of
+  # server errors. They count requests, and run against the first entry of `prometheus.sources`. `duration` adds their mean duration in seconds.
   successRate: {}
   # Prometheus origins that rollouts may reference by address, for example `["https://prometheus.example.com:9090"]`.
   # They are queried without credentials. Reloaded without a restart.

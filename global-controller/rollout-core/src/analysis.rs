@@ -14,11 +14,13 @@
 pub(crate) mod baselines;
 pub(crate) mod blame;
 mod cancel;
+pub(crate) mod catch_up;
 pub(crate) mod data_end;
 pub(crate) mod delayed;
 pub(crate) mod describe;
 mod excuses;
 mod findings;
+pub(crate) mod gaps;
 pub(crate) mod holds;
 pub(crate) mod live_images;
 mod measure;

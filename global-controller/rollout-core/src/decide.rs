@@ -11,6 +11,7 @@ mod assign;
 mod authors;
 mod build_assignment;
 pub(crate) mod build_run;
+mod catch_up;
 mod claims;
 mod delayed;
 mod deletion;
@@ -86,6 +87,7 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
     actions::apply_retries(draft);
     if !is_deleted {
         judge::judge_runs(draft);
+        catch_up::record_results(draft);
         delayed::track_delayed_members(draft);
         window::check_window(draft);
     }
@@ -100,6 +102,7 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
         assign::assign_updates(draft);
         rollback::end_rollbacks(draft);
     }
+    catch_up::record_activity(draft);
     delayed::record_waits_for_fix(draft);
     no_op::replan_if_settled(draft);
     deletion::advance_deletion(draft);

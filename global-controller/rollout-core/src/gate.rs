@@ -7,6 +7,7 @@ pub(crate) mod alerts;
 pub(crate) mod baseline;
 pub(crate) mod check;
 pub(crate) mod condition;
+pub(crate) mod effective;
 pub(crate) mod finding;
 pub(crate) mod measure;
 pub(crate) mod queries;
@@ -102,6 +103,10 @@ pub struct DefaultRate {
     pub duration: Option<Template>,
     /// The minimum number of requests for a measurement to count as evidence.
     pub min_requests: u32,
+    /// Whether the built-in queries still check client errors, traffic and the duration beside `queries`. A run from stored
+    /// format 1 or 2 keeps the gate that it started with.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_built_in: bool,
 }
 
 /// The settings that a run copies from the configuration when it starts (rule 26).
@@ -128,41 +133,8 @@ impl Default for DefaultRate {
             queries: None,
             duration: None,
             min_requests: 100,
+            keeps_built_in: true,
         }
-    }
-}
-
-impl DefaultRate {
-    /// Returns the success rate, and the duration if that has a query and a limit.
-    fn to_metrics(&self, overrides: RateRule, from: MeasuredFrom, schedule: AnalysisSchedule) -> Vec<Metric> {
-        let (custom, mut duration) = match (overrides.queries, overrides.convention) {
-            (None, None) if from.is_hub() => (self.queries.clone(), self.duration.clone()),
-            (queries, _) => (queries, overrides.duration),
-        };
-        let convention = overrides.convention.or(self.convention);
-        let built_in = custom.is_none().then_some(BuiltIn { convention });
-        let (good, total) = custom.unwrap_or_else(|| {
-            let queries = Instrumentation::most_common(convention).queries(from);
-            duration = Some(queries.duration.clone());
-            (queries.good.clone(), queries.total.clone())
-        });
-        let rule = Rule::SuccessRate {
-            good,
-            total,
-            minimum: overrides.minimum.unwrap_or(self.minimum),
-            min_requests: overrides.min_requests.unwrap_or(self.min_requests),
-        };
-        let source = MetricSource::default();
-        let rate =
-            Metric { name: SUCCESS_RATE.to_owned(), rule, built_in, workloads: overrides.workloads, source, schedule };
-        let (Some(query), MaxSlowdown::Tenths(max_slowdown_tenths)) =
-            (duration, overrides.max_slowdown.unwrap_or_default())
-        else {
-            return vec![rate];
-        };
-        let rule = Rule::Duration { query, max_slowdown_tenths };
-        let duration = Metric { name: MEAN_DURATION.to_owned(), rule, ..rate.clone() };
-        vec![rate, duration]
     }
 }
 
@@ -258,6 +230,10 @@ pub struct Analysis {
     /// Whether nothing is measured, so that pauses end on their timer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub timer_only: bool,
+    /// Whether the default gate is measured beside what the analysis lists. A run from stored format 1 or 2 keeps the gate that it
+    /// started with.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adds_default_gate: bool,
     /// When and how often to measure.
     pub schedule: AnalysisSchedule,
     /// The referenced templates by name, with their arguments substituted. `None` if the analysis references none, and
@@ -293,28 +269,10 @@ impl Analysis {
         self.metrics.iter().filter_map(|metric| Some((metric.name.as_str(), metric.rule.check()?)))
     }
 
-    /// Returns whether the analysis measures the success rate, which is the default if it measures nothing else.
+    /// Returns whether the analysis asks for a success rate. One that lists nothing does.
     fn has_success_rate(&self) -> bool {
         self.success_rate.is_some()
             || (self.metrics.is_empty() && self.alerts.is_none() && self.templates.is_none() && !self.timer_only)
-    }
-
-    /// Returns all metrics of the analysis, with the run's defaults applied.
-    fn resolve_metrics(&self, defaults: &GateDefaults) -> Vec<Metric> {
-        let address = self.address.as_ref().map(ToString::to_string);
-        let name = address.or_else(|| self.source.clone()).unwrap_or_else(|| defaults.source.clone());
-        let from = self.measured_from(defaults.from);
-        let source = MetricSource { name: from.is_hub().then_some(name), query_language: self.query_language };
-        let overrides = self.success_rate.clone().unwrap_or_default();
-        let rates = self.has_success_rate().then(|| defaults.success_rate.to_metrics(overrides, from, self.schedule));
-        let with_source = |metric: Metric| {
-            let of_check = |check: &crds::CheckSpec| MetricSource {
-                name: check.source().map(str::to_owned),
-                query_language: None,
-            };
-            Metric { source: metric.rule.check().map_or_else(|| source.clone(), of_check), ..metric }
-        };
-        rates.into_iter().flatten().chain(self.metrics.iter().cloned()).map(with_source).collect()
     }
 
     /// Returns which side queries Prometheus, given the configured default.
@@ -325,7 +283,9 @@ impl Analysis {
 
     /// Returns whether the analysis queries a configured Prometheus source, given the configured default of `from`.
     pub(crate) fn needs_source(&self, default: MeasuredFrom) -> bool {
-        self.measured_from(default).is_hub() && self.has_queries() && self.address.is_none()
+        // A source that is named for the default gate must exist, and be open to the payload's namespaces (rule 46).
+        let has_queries = self.has_queries() || (self.adds_default_gate && self.source.is_some());
+        self.measured_from(default).is_hub() && has_queries && self.address.is_none()
     }
 
     /// Returns whether the analysis queries any Prometheus.
@@ -501,6 +461,9 @@ pub struct Metric {
     /// Set unless a user wrote the queries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub built_in: Option<BuiltIn>,
+    /// Whether no user has asked for the metric, so that a workload without requests does not hold the run (rule 96).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_implied: bool,
     /// The workloads that the metric measures instead of those of the payload.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub workloads: Vec<MeasuredWorkload>,
@@ -577,6 +540,11 @@ impl Rule {
 
     pub(crate) fn is_success_rate(&self) -> bool {
         matches!(self, Self::SuccessRate { .. })
+    }
+
+    /// Returns whether the rule is a success rate that server errors cannot fail. It still checks client errors and traffic.
+    pub(crate) fn ignores_server_errors(&self) -> bool {
+        matches!(self, Self::SuccessRate { minimum, .. } if *minimum == Percentage::ZERO)
     }
 
     /// Returns the allowed ratio to the baseline, if the rule checks the request duration.
@@ -748,33 +716,5 @@ impl Gate {
     /// Returns the duration that goes with a success rate.
     pub(crate) fn duration_of(&self, rate: &Metric) -> Option<&Metric> {
         self.metrics.iter().find(|other| other.rule.max_slowdown().is_some() && other.rate_name() == rate.name)
-    }
-
-    /// Builds the gate of an analysis and its templates. Returns `None` for a timer, or if it needs a source and there is
-    /// none.
-    pub(crate) fn of_analysis(analysis: &Analysis, defaults: Option<&GateDefaults>) -> Option<Self> {
-        if analysis.timer_only {
-            return None;
-        }
-        let mut gate = Self::of_part(analysis, defaults)?;
-        for (template, part) in analysis.templates() {
-            let Self { metrics, alerts, max_pause_seconds } = Self::of_part(part, defaults)?;
-            let with_prefix = |metric: Metric| Metric { name: format!("{template}.{}", metric.name), ..metric };
-            gate.metrics.extend(metrics.into_iter().map(with_prefix));
-            gate.alerts.extend(alerts);
-            gate.max_pause_seconds = gate.max_pause_seconds.max(max_pause_seconds);
-        }
-        Some(gate)
-    }
-
-    fn of_part(analysis: &Analysis, defaults: Option<&GateDefaults>) -> Option<Self> {
-        let metrics =
-            match defaults.filter(|defaults| !(analysis.needs_source(defaults.from) && defaults.source.is_empty())) {
-                Some(defaults) => analysis.resolve_metrics(defaults),
-                None if analysis.has_success_rate() || !analysis.metrics.is_empty() => return None,
-                None => Vec::new(),
-            };
-        let max_pause_seconds = analysis.schedule.max_pause_seconds;
-        Some(Self { metrics, alerts: analysis.alerts.iter().cloned().collect(), max_pause_seconds })
     }
 }

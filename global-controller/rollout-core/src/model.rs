@@ -49,7 +49,7 @@ pub use failure_rules::FailureRules;
 pub use history::{History, MAX_PAST_RUNS, RunHistoryEntry};
 pub use hub::{HubInfo, HubMember, HubRestore, MemberInfo, Reachability, SeenSpec, SpecHash};
 pub use inputs::{DesiredState, Inputs, Recovery};
-pub use member::{AssignmentPolicy, Attempt, MemberPhase, MemberRecord, Outage};
+pub use member::{AssignmentPolicy, Attempt, CatchUp, MemberPhase, MemberRecord, Outage};
 pub use pipeline::{Pipeline, Stage, Step, Weight, WeightError};
 pub use pod_canary::PodCanary;
 pub use policy::{ClosedPeriod, Policies, Policy};
@@ -63,7 +63,7 @@ pub use run::{
 };
 pub use size::{FIELDS_LIMIT, FieldLimit, JsonSize, MANIFESTS_LIMIT, OVERRIDES_LIMIT, STAGES_LIMIT};
 pub use stability::Stability;
-pub use stage_progress::StageProgress;
+pub use stage_progress::{Gaps, StageProgress};
 pub use state::{Header, RolloutState};
 pub use strategy::{Coverage, NamedStrategy, strategy_key};
 pub use target::{Target, TargetError};

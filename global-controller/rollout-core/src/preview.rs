@@ -418,7 +418,12 @@ impl Wave {
                 name: metric.name.clone(),
                 member: own.clone().find_map(|request| request.key.member.as_ref()).map(ToString::to_string),
                 queries: own.flat_map(|request| &request.queries).map(|query| query.text.clone()).collect(),
-                condition: describe_criteria(&metric.rule),
+                condition: describe_criteria(&metric.rule)
+                    + if metric.is_implied && metric.rule.is_success_rate() {
+                        ", if the workload has requests"
+                    } else {
+                        ""
+                    },
                 schedule: describe_schedule(metric, self.run.pause_seconds()),
             }
         };
@@ -459,6 +464,7 @@ fn describe_schedule(metric: &Metric, pause_seconds: u32) -> String {
 /// Describes the pass criteria of a rule.
 fn describe_criteria(rule: &Rule) -> String {
     match rule {
+        _ if rule.ignores_server_errors() => "client errors and traffic as before the update".to_owned(),
         Rule::SuccessRate { minimum, min_requests, .. } => {
             format!("success rate at least {minimum} over at least {min_requests} requests")
         }
@@ -496,12 +502,8 @@ fn plan_notes(rollout: &Rollout, members: &[MemberName], waves: &[Wave], inputs:
     let has_gate = waves.iter().any(|wave| wave.run.gating.gate.is_some());
     if let Some(note) = rollout.describe_health_only() {
         notes.push(note.to_owned());
-    } else if !has_gate && missing_source(rollout, &inputs.gates).is_none() {
-        let effect = match inputs.gates.when_unconfigured {
-            GateMode::Hold => "the run goes on hold at the end of its first pause (gates.whenUnconfigured: Hold)",
-            GateMode::TimerOnly => "pauses end on their timer (gates.whenUnconfigured: TimerOnly)",
-        };
-        notes.push(format!("no Prometheus source is configured: {effect}"));
+    } else if missing_source(rollout, &inputs.gates).is_none() {
+        notes.extend(describe_unmeasured(waves, inputs));
     }
     if has_gate && rollout.hooks.runs_any() && rollout.failures.retry == crds::ClusterRetry::Once {
         notes.push(
@@ -511,6 +513,20 @@ fn plan_notes(rollout: &Rollout, members: &[MemberName], waves: &[Wave], inputs:
     }
     notes.extend(unavailable_member_notes(members, waves, inputs));
     notes
+}
+
+/// Says what keeps the default gate from being measured in any of the steps.
+fn describe_unmeasured(waves: &[Wave], inputs: &Inputs) -> Option<String> {
+    let lacks_source = |run: &Run| run.pause_seconds() > 0 && run.gating.gate.is_none() && !run.is_timer_only();
+    if waves.iter().any(|wave| lacks_source(&wave.run)) {
+        let effect = match inputs.gates.when_unconfigured {
+            GateMode::Hold => "the run goes on hold at the end of its first pause (gates.whenUnconfigured: Hold)",
+            GateMode::TimerOnly => "pauses end on their timer (gates.whenUnconfigured: TimerOnly)",
+        };
+        return Some(format!("no Prometheus source is configured: {effect}"));
+    }
+    let gap = waves.iter().find_map(|wave| wave.run.describe_missing_default_gate(wave.run.stage_index))?;
+    Some(format!("not measured: {gap}"))
 }
 
 /// Returns notes about members that cannot currently be updated.

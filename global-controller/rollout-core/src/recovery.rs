@@ -186,7 +186,7 @@ fn adopt_later_run(state: &mut RolloutState, recovery: &Recovery, inputs: &Input
     };
     let mut run = Run::new(number, Payload { revision: spec.revision.clone(), content }, pipeline, inputs.now);
     run.rules = inputs.desired.rollout().map_or(run.rules, |rollout| rollout.failures);
-    run.gating.defaults = Some(inputs.gates.current_defaults());
+    run.pin_gates(inputs.gates.current_defaults());
     run.enter_stage(0);
     supersede_runs(state, run.id, inputs);
     state.runs.retain(|run| run.is_accepted() || !run.is_rolled_back());

@@ -20,6 +20,7 @@ use crds::{
     Verdict, WaitingOnStatus, micro_time_from_millis,
 };
 
+use crate::analysis::gaps::list_gaps;
 use crate::analysis::warnings::gate_warnings;
 use crate::analysis::window::window_result;
 use crate::analysis::{GateEvaluation, mode_without_gate};
@@ -181,6 +182,7 @@ impl StatusView<'_> {
             conditions: Vec::new(),
             phase: Some(self.phase()),
             not_measured: self.state().accepted_run().is_some_and(Run::is_unmeasured),
+            unmeasured: self.state().accepted_run().map(|run| list_gaps(self.rollout_view.of(run))).unwrap_or_default(),
             run: run.map_or(0, |run| run.number.get()),
             stage: run
                 .filter(|run| run.stage().members > 0 || !run.is_finished())

@@ -275,6 +275,17 @@ pub enum WaitingOn {
         /// Whether the accepted run is the latest one.
         is_latest_run: bool,
     },
+    /// Members have caught up with the accepted revision, and have yet to pass the gate.
+    CatchUpAnalysis {
+        /// The members. `text` is about the first.
+        members: ShortList<MemberName>,
+        /// A description of the evidence.
+        text: String,
+        /// The earliest time at which the first member can pass, if that is still to come.
+        until: Option<Timestamp>,
+        /// The verdict, if the first member needs a user.
+        verdict: Option<Verdict>,
+    },
     /// All admitted members that could be updated are cordoned.
     Cordoned {
         /// The names of the members.
@@ -486,6 +497,12 @@ impl WaitingOn {
             Self::MemberDisrupted { .. } => Reason::MemberDisrupted,
             Self::MemberUnreachable { .. } => Reason::MemberUnreachable,
             Self::CatchUpHeld { .. } => Reason::CatchUpHeld,
+            Self::CatchUpAnalysis { verdict, .. } => match verdict {
+                None | Some(Verdict::Pass) => Reason::Measurement,
+                Some(Verdict::Fail) => Reason::GateFailed,
+                Some(Verdict::Inconclusive) => Reason::GateInconclusive,
+                Some(Verdict::NoData) => Reason::GateNoData,
+            },
             Self::Cordoned { .. } => Reason::Cordoned,
             Self::ClusterMismatch { .. } => Reason::ClusterMismatch,
             Self::Policy { block, .. } => block.reason(),
@@ -582,7 +599,9 @@ impl WaitingOn {
     pub fn until(&self) -> Option<Timestamp> {
         match self {
             Self::Pause { until, .. } | Self::Soak { until, .. } => Some(*until),
-            Self::MemberHealth { until, .. } | Self::MemberDisrupted { until, .. } => *until,
+            Self::MemberHealth { until, .. }
+            | Self::MemberDisrupted { until, .. }
+            | Self::CatchUpAnalysis { until, .. } => *until,
             // The errors of a failing member may never end.
             Self::Delayed { delay, .. } if !delay.is_baseline_failing => delay.until,
             Self::Policy { opening, .. } => opening.time(),

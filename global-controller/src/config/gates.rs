@@ -77,6 +77,7 @@ pub(super) fn validate(
         )),
         duration: check_query("duration", duration.as_deref(), language, problems),
         min_requests,
+        ..default
     };
     let allowed_origins = check_origins(&allowed_prometheus_origins, problems);
     let sources = source_configs.iter().map(|source| source.name.clone()).collect();

@@ -6,6 +6,7 @@ use crds::{Revision, RollbackMode};
 
 use super::{Rejection, check_revision};
 use crate::analysis::GateEvaluation;
+use crate::analysis::catch_up::has_failed_catch_up;
 use crate::analysis::window::window_failure;
 use crate::common::{MemberName, RunId, format};
 use crate::model::{Inputs, Rollout, RolloutState, RunPhase};
@@ -20,7 +21,7 @@ pub(crate) enum RetryEffect {
     LiftQuarantine,
     /// Restarts the current stage of a run, because the results of its steps were lost with the store.
     RestartStage(RunId),
-    /// Restarts the measurements of a run's rollback window.
+    /// Restarts the measurements of an accepted run: those of its rollback window and its catch-ups.
     RestartWindow(RunId),
     /// Retries the failed members or the gate of a run, or starts its successor, as the description says.
     RetryRun { id: RunId, description: String },
@@ -85,7 +86,9 @@ pub(crate) fn check_retry(
             Ok(format!("Run {} starts once nothing blocks it.", run.number.next()))
         }
         _ if run.is_progressing() => describe_retry_in_run(view.of(run), gate),
-        _ if window_failure(view.state, view.inputs).is_some() => return Ok(RetryEffect::RestartWindow(run.id)),
+        _ if window_failure(view.state, view.inputs).is_some() || has_failed_catch_up(view.of(run)) => {
+            return Ok(RetryEffect::RestartWindow(run.id));
+        }
         _ => add_drift_repair(describe_retry_after_success(view.of(run)), view.of(run), spec.rollout),
     };
     // If a template was edited since the run started, a retry starts a successor even if nothing has failed (rule 70).

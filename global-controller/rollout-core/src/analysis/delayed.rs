@@ -167,13 +167,7 @@ pub(crate) fn find_passed_members(view: RunView<'_>) -> BTreeSet<MemberName> {
             let Some((name, ends_at)) = series.key.member.as_ref().and_then(|name| ends.get_key_value(name)) else {
                 continue;
             };
-            let has_passed = series.latest.is_some_and(|latest| {
-                latest.verdict == Verdict::Pass
-                    && latest.at >= *ends_at
-                    && latest.history.passes >= series.metric.schedule.min_samples
-                    && !latest.history.has_failed
-            });
-            if !has_passed {
+            if !series.has_passed_since(*ends_at) {
                 ends.remove(*name);
             }
         }

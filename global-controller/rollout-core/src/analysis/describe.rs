@@ -6,6 +6,7 @@ use crds::Verdict;
 
 use super::AnalysisRun;
 use super::excuses::Excuse;
+use super::run::Subject;
 use super::series::{PodScope, Series, format_workload};
 use super::unchanged::UnchangedSample;
 use crate::common::{MemberName, TimeDelta, format};
@@ -40,7 +41,8 @@ impl Series<'_> {
         };
         let workload = self.workload.as_ref().filter(|_| self.has_siblings);
         let workload = workload.map(|workload| format!(" for {}", format_workload(workload))).unwrap_or_default();
-        let period = if self.run.is_finished() { " during the rollback window" } else { "" };
+        let is_in_window = self.subject == Subject::Window && self.run.is_finished();
+        let period = if is_in_window { " during the rollback window" } else { "" };
         let pods = match self.scope {
             PodScope::Updated => "",
             PodScope::Mixed => " across the canary and the old pods",
@@ -144,8 +146,10 @@ pub(super) fn describe_pass(
 
 /// Names the checks of the default gate that a success rate lacks by its settings.
 pub(crate) fn describe_skipped_checks(gate: &Gate, rate: &Metric) -> Option<String> {
-    let is_timed = gate.duration_of(rate).is_some() && rate.is_per_member();
-    let text = match (rate.built_in.is_some(), is_timed) {
+    // The built-in queries beside a user's own make up for what those lack.
+    let built_in = gate.metrics.iter().find(|metric| metric.built_in.is_some() && metric.rule.is_success_rate());
+    let is_timed = built_in.into_iter().chain([rate]).any(|one| gate.duration_of(one).is_some() && one.is_per_member());
+    let text = match (built_in.is_some(), is_timed) {
         (true, true) => return None,
         (true, false) => "duration not checked: maxSlowdown is Unlimited",
         (false, true) => "client errors and traffic not checked: good and total replace the built-in queries",

@@ -17,11 +17,12 @@
 //! | | A fleet-wide rate also measures a later revision | `Series::is_ambiguous` |
 //! | | The member is unreachable, and may be going down | `unreachable.rs` |
 //! | Not measured | The member is unhealthy, scaled to zero, or silent and cordoned, or the workload is idle beside a busy one | `AnalysisRun::judged_series` |
+//! | | No user has asked for the metric, and the workload has too few requests, also before its update | `gaps.rs` |
 //! | Only reported | A later stage has passed a pause | `Run::has_later_evidence` |
 //! | | A rollback window has nothing to return to | `window.rs` |
 //! | | The store is not trusted after a loss | `decide/judge.rs` |
 //! | A user's choice | `initialDelay`, `failureLimit`, `maxPause`, `maxSlowdown` or `resume` | `AnalysisSchedule`, `Waivers` |
-//! | | `timerOnly`, no pause at all, or `rollback.mode: Manual` | `run.rs`, `decide/judge.rs` |
+//! | | `defaultGate: false`, `timerOnly` or `rollback.mode: Manual` | `run.rs`, `decide/judge.rs` |
 //!
 //! What a failure then does is up to the [table](super::table). `findings.rs` says which undecided clusters a step leaves behind.
 

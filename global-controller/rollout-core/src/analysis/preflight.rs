@@ -12,9 +12,9 @@ use super::baselines::{
     find_preflight, preflight_key,
 };
 use super::data_end::{CheckedSeries, DataCheck, DataEnd};
-use super::missing_source_in_run;
 use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, QueryRole, RequestPurpose};
 use super::series::{list_rate_series_in, series_name};
+use super::{catch_up, missing_source_in_run};
 use crate::common::{MemberName, TimeDelta, Timestamp};
 use crate::gate::baseline::Discovery;
 use crate::gate::queries::conventions::MEAN_SECONDS;
@@ -91,7 +91,7 @@ pub(super) fn add_due(state: &RolloutState, inputs: &Inputs, due: &mut DueMeasur
     }
     // A tally reads every member, so it is built only once a run needs it.
     let mut tally = None;
-    for run in state.active_runs().filter(|run| missing_source_in_run(run, &inputs.gates).is_none()) {
+    for run in state.measured_runs().filter(|run| missing_source_in_run(run, &inputs.gates).is_none()) {
         if tally.is_none() && !state.has_waiting_members() {
             return;
         }
@@ -101,6 +101,7 @@ pub(super) fn add_due(state: &RolloutState, inputs: &Inputs, due: &mut DueMeasur
             preflight.add_due(view, due);
         }
         add_due_for_failing(view, due);
+        catch_up::add_due(view, due);
     }
 }
 
@@ -122,7 +123,7 @@ fn add_due_for_failing(view: RunView<'_>, due: &mut DueMeasurements) {
 }
 
 impl<'a> Preflight<'a> {
-    /// Returns the preflight of a run, or `None` if it needs none. A catch-up has none.
+    /// Returns the preflight of a run, or `None` if it needs none. A catch-up only takes baselines.
     pub fn of(run: &'a Run, state: &'a RolloutState, inputs: &'a Inputs) -> Option<Self> {
         let gate = run.gating.gate.as_ref()?;
         let has_source = !gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some());
@@ -141,7 +142,7 @@ impl<'a> Preflight<'a> {
         if self.is_awaited { &self.gate.alerts } else { &[] }
     }
 
-    fn is_needed(&self, member: &MemberName) -> bool {
+    pub(super) fn is_needed(&self, member: &MemberName) -> bool {
         // The promotion of a pod canary keeps the baselines from before the canary.
         if self.state.phase_in(self.run, member).is_assigned() {
             return false;
@@ -397,7 +398,7 @@ impl<'a> Preflight<'a> {
                     PreflightSeries { metric, workload: workload.as_ref(), has_siblings: workloads.len() > 1, scope };
                 builder.add_series(series)?;
             }
-            if metric.built_in.is_some() && metric.rule.is_success_rate() && self.is_awaited {
+            if metric.built_in.is_some() && metric.rule.is_success_rate() && !metric.is_implied && self.is_awaited {
                 builder.check.default_gate = first_probe..builder.check.probes.len();
             }
         }
@@ -670,6 +671,7 @@ impl RequestBuilder<'_> {
         let owner = PreflightMetric {
             name: metric.name.clone(),
             requires_one_series: metric.rule.requires_one_series(),
+            is_implied: metric.is_implied,
             has_optional_workloads: metric.workloads.is_empty() && has_siblings,
             role: if self.is_awaited { role } else { Some(QueryRole::Baseline) },
         };

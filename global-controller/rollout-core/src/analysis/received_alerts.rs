@@ -211,6 +211,19 @@ fn find_firing_alerts(
 }
 
 impl AnalysisRun<'_> {
+    /// Returns whether the gate has an alert rule, and an alert has ever reached the controller. The last one is always kept.
+    pub(super) fn has_alert_evidence(&self, inputs: &Inputs) -> bool {
+        !self.gate.alerts.is_empty() && !inputs.alerts.is_empty()
+    }
+
+    /// Returns the message if alerts about one member have started since it was assigned the revision.
+    pub(super) fn find_member_alert(&self, name: &MemberName, state: &RolloutState, inputs: &Inputs) -> Option<String> {
+        let since = state.members.get(name)?.assigned_at?;
+        let times = BTreeMap::from([(name, since)]);
+        let mut rules = self.gate.alerts.iter();
+        rules.find_map(|rule| find_firing_alerts(rule, self.subject, &times, since, self.run, state, inputs))
+    }
+
     /// Returns a message if the controller dropped a firing alert that could have failed this gate. An alert that
     /// started before the run could not.
     fn lost_alerts(&self, rule: &AlertRule, state: &RolloutState, inputs: &Inputs) -> Option<String> {

@@ -182,6 +182,8 @@ pub(crate) struct PreflightCheck {
 pub(crate) struct PreflightMetric {
     pub name: String,
     pub requires_one_series: bool,
+    /// See [`Metric::is_implied`].
+    pub is_implied: bool,
     /// Whether the metric measures several workloads, of which only one has to serve requests.
     pub has_optional_workloads: bool,
     /// The purpose of the query, unless it is one of the metric's rule. Only those are expected to return series.
@@ -206,7 +208,9 @@ impl PreflightMetric {
             | QueryResult::Running(_)
             | QueryResult::Finished(..)
             | QueryResult::Diagnosed(_) => None,
-            QueryResult::Values(values) if values.is_empty() => Some((Verdict::NoData, name.clone())),
+            QueryResult::Values(values) if values.is_empty() => {
+                (!self.is_implied).then(|| (Verdict::NoData, name.clone()))
+            }
             QueryResult::Values(values) => {
                 // Every measurement would be inconclusive, and a bad revision would stay on the member.
                 let count = values.iter().filter(|value| !value.is_nan()).count();

@@ -1,6 +1,6 @@
 //! An analysis run is one gate that is being measured on some members.
 //!
-//! A pause, the time between pauses and the rollback window differ only in which members they measure, whether a timer
+//! A pause, the time between pauses, a catch-up and the rollback window differ only in which members they measure, whether a timer
 //! lets them pass, and what a failure rejects. A stage has the same series in and outside of its pauses, so their
 //! evidence carries over (rule 23).
 
@@ -40,6 +40,8 @@ pub(crate) enum Subject {
     Run,
     /// The accepted revision, in its rollback window (rule 58).
     Window,
+    /// The update of single members that catch up with the accepted revision (rule 35).
+    CatchUp,
 }
 
 impl Run {
@@ -51,17 +53,19 @@ impl Run {
             // If a successor of the accepted v2 runs a new stage, the stages that v2 has passed cannot reject it.
             Subject::Run => self.is_progressing() && !(self.is_accepted() && stage.has_succeeded()),
             Subject::Window => stage.has_passed() && self.window_ends_at().is_some(),
+            Subject::CatchUp => stage.has_passed() && self.is_accepted() && self.gating.has_catch_up,
         }
     }
 
     /// Returns whether a member of the stage with this index counts for `subject`. A repeat judges only its own updates.
     pub(super) fn counts_for(&self, subject: Subject, index: usize, record: &MemberRecord) -> bool {
-        !self.stage_at(index).is_repeated || self.can_undo(record) == (subject == Subject::Run)
+        self.measures_catch_up(record) == (subject == Subject::CatchUp)
+            && (!self.stage_at(index).is_repeated || self.can_undo(record) == (subject == Subject::Run))
     }
 
-    /// Returns whether untested content may be what a query or alert without a member shows, instead of `subject`.
+    /// Returns whether a query or alert without a member may show other members or untested content, instead of `subject`.
     pub(super) fn is_masked(&self, subject: Subject) -> bool {
-        subject == Subject::Window && self.stage().is_repeated
+        subject == Subject::CatchUp || (subject == Subject::Window && self.stage().is_repeated)
     }
 }
 
@@ -80,12 +84,12 @@ impl<'a> AnalysisRun<'a> {
         Some(Self { run, gate, stage: run.stage_index, subject: Subject::Run, id, ends_at, is_outside_pause: false })
     }
 
-    /// Returns the analysis of each stage that is measured. A run without any pause or soak checks only health.
+    /// Returns the analysis of each stage that is measured. A stored run without any pause or soak checks only health.
     pub fn of_stages(run: &'a Run) -> Vec<Self> {
         let has_pause = run.pipeline.longest_pause() > 0;
         (0..run.stages.len())
-            .flat_map(|stage| [(stage, Subject::Run), (stage, Subject::Window)])
-            .filter(|(stage, subject)| run.can_reject(*subject, *stage) && (has_pause || *subject == Subject::Window))
+            .flat_map(|stage| [Subject::Run, Subject::Window, Subject::CatchUp].map(|subject| (stage, subject)))
+            .filter(|(stage, subject)| run.can_reject(*subject, *stage) && (has_pause || *subject != Subject::Run))
             .filter_map(|(stage, subject)| Self::of_stage(run, stage, subject))
             .collect()
     }
@@ -108,6 +112,7 @@ impl<'a> AnalysisRun<'a> {
         match self.subject {
             Subject::Run => self.run.has_later_evidence(self.stage),
             Subject::Window => self.run.has_later_pass(self.stage),
+            Subject::CatchUp => false,
         }
     }
 
@@ -136,7 +141,9 @@ impl<'a> AnalysisRun<'a> {
             || self.run.phase == RunPhase::AwaitingApproval;
         // If prod passed its pause and now awaits an approval, it has passed. A cluster that became healthy only after that pause
         // has not, until `SETTLED_AFTER` is over.
-        is_resting && (since < self.run.gating.passed_at || now > since + SETTLED_AFTER)
+        is_resting
+            && self.subject != Subject::CatchUp
+            && (since < self.run.gating.passed_at || now > since + SETTLED_AFTER)
     }
 
     /// Returns the limit of `{{window}}`. Hours of good data would hide a new failure, so a query reads no more than the

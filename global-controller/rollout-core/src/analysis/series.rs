@@ -42,6 +42,7 @@ pub(crate) struct Series<'a> {
     pub run: &'a Run,
     /// The index of the stage whose members are measured.
     pub stage: usize,
+    pub subject: Subject,
     pub metric: &'a Metric,
     pub key: SampleKey,
     pub workload: Option<MeasuredWorkload>,
@@ -184,7 +185,11 @@ impl Series<'_> {
     /// Returns whether it is a finding if the requests or the data stop. The only requests in staging may be those of a load
     /// test, which ends with its pause.
     pub(super) fn expects_requests(&self, active: &AnalysisRun<'_>) -> bool {
-        active.subject == Subject::Run && (active.stage == self.run.stage_index || self.baseline.is_some())
+        match active.subject {
+            Subject::Run => active.stage == self.run.stage_index || self.baseline.is_some(),
+            Subject::CatchUp => true,
+            Subject::Window => false,
+        }
     }
 
     /// Returns the `metric` in the key of the success rate series of this workload.
@@ -320,6 +325,7 @@ impl<'a> AnalysisRun<'a> {
                     let mut series = Series {
                         run: self.run,
                         stage: self.stage,
+                        subject: self.subject,
                         metric,
                         key,
                         workload,
@@ -428,7 +434,8 @@ impl<'a> AnalysisRun<'a> {
     ) -> BTreeMap<&'s MemberName, Timestamp> {
         let healthy_since = |(name, record): (&'s MemberName, &MemberRecord)| {
             // A member that passed with the accepted revision is measured even while it is unhealthy (rule 58).
-            let acceptance = self.run.acceptance.filter(|_| !self.run.can_undo(record));
+            let acceptance =
+                self.run.acceptance.filter(|_| !self.run.can_undo(record) && self.subject != Subject::CatchUp);
             let since = match (record.phase, acceptance.map(|acceptance| acceptance.at)) {
                 // In a pipeline, v3 may have admitted a member that still runs v2. Its phase is then that in v3.
                 _ if record.run != self.run.id => record.content.converged_at()?,

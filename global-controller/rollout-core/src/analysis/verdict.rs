@@ -26,6 +26,9 @@ const MAX_DELAY: TimeDelta = TimeDelta::from_mins(10);
 /// The message for a gate that has no members to evaluate.
 const NO_MEMBERS_MESSAGE: &str = "no updated cluster is healthy, reachable and scaled above zero";
 
+/// The message for a gate whose only evidence would be the absence of alerts.
+const NO_ALERT_MESSAGE: &str = "the controller has never received an alert, so their absence shows nothing; route the Watchdog alert to its webhook";
+
 /// The evaluation of a gate. Decisions, waiting reasons and the status are all derived from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GateEvaluation {
@@ -141,16 +144,23 @@ impl GateEvaluation {
 
     /// Evaluates the gate of a pause or soak.
     fn evaluate_active(active: &AnalysisRun<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
-        let mut all_series = active.judged_series(state, inputs);
+        let SortedSeries { judged: mut all_series, dismissed } = active.sort_series(state, inputs);
         let is_expired = active.is_expired(inputs.now);
-        let SeriesVerdict { verdict, text, evidence } = if active.gate.metrics.is_empty() {
-            evaluate_alerts_only(active, state, inputs, is_expired)
+        let is_all_implied = active.gate.metrics.iter().all(|metric| metric.is_implied);
+        let mut result = if all_series.is_empty() && is_all_implied {
+            evaluate_without_series(active, state, inputs, is_expired)
         } else if all_series.is_empty() && active.is_waived(state, inputs) {
             let text = "no updated cluster has requests, which a user has accepted".to_owned();
             SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), text)
         } else {
             evaluate_series(active, &mut all_series, state, inputs)
         };
+        if result.verdict == Some(Verdict::Pass)
+            && let Some(early) = dismissed.iter().find(|series| !series.has_had_time_to_appear(active.ends_at, state))
+        {
+            result = SeriesVerdict::of(early, None, early.describe());
+        }
+        let SeriesVerdict { verdict, text, evidence } = result;
         // A missing watchdog or an older alert only withholds a pass. It must not replace the verdict of a metric.
         let may_pass = is_expired && verdict.is_none_or(|verdict| verdict == Verdict::Pass);
         let alert_hold = if may_pass { active.alert_hold(state, inputs) } else { None };
@@ -314,9 +324,20 @@ fn evaluate_series(
     SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), describe_pass(active, all_series, &excused))
 }
 
+/// The series of a gate, by whether it waits for them.
+pub(super) struct SortedSeries<'a> {
+    pub judged: Vec<Series<'a>>,
+    /// The series that no user has asked for, and that have nothing to measure (rule 96).
+    pub dismissed: Vec<Series<'a>>,
+}
+
 impl<'a> AnalysisRun<'a> {
     /// Returns the series without those of workloads that serve no requests, unless a member has no other (rule 26).
     pub(crate) fn judged_series(&'a self, state: &RolloutState, inputs: &'a Inputs) -> Vec<Series<'a>> {
+        self.sort_series(state, inputs).judged
+    }
+
+    pub(super) fn sort_series(&'a self, state: &RolloutState, inputs: &'a Inputs) -> SortedSeries<'a> {
         let mut all_series = self.series(state, inputs);
         // What a series showed before its data stopped is no evidence any more, unless it had failed (rule 95).
         for series in &mut all_series {
@@ -329,6 +350,7 @@ impl<'a> AnalysisRun<'a> {
             }
         }
         remove_idle(&mut all_series, Series::is_idle);
+        let dismissed = all_series.extract_if(.., |series| series.is_dismissed()).collect();
         all_series.retain(|series| !series.is_accepted_without_data());
         // A user who drains a cluster and cordons it does not expect requests there.
         all_series.retain(|series| {
@@ -340,7 +362,7 @@ impl<'a> AnalysisRun<'a> {
         {
             all_series.clear();
         }
-        all_series
+        SortedSeries { judged: all_series, dismissed }
     }
 
     /// Removes the undecided series that the gate does not wait for, and returns their members (rule 92).
@@ -387,23 +409,39 @@ pub(crate) fn remove_idle<'a>(all_series: &mut Vec<Series<'a>>, is_idle: impl Fn
     all_series.retain(|series| !ignored.contains(&series.key));
 }
 
-/// Evaluates a gate that checks only alerts. No alert is firing, or the gate would already have failed.
-fn evaluate_alerts_only(
+/// Evaluates a gate that has no series to judge, and needs none. No alert is firing, or the gate would already have failed.
+fn evaluate_without_series(
     active: &AnalysisRun<'_>,
     state: &RolloutState,
     inputs: &Inputs,
     is_expired: bool,
 ) -> SeriesVerdict {
-    if active.measurable_members(state, inputs).is_empty() {
-        return SeriesVerdict::without_series(is_expired.then_some(Verdict::NoData), NO_MEMBERS_MESSAGE.to_owned());
-    }
-    SeriesVerdict::without_series(is_expired.then_some(Verdict::Pass), "no matching alert is firing".to_owned())
+    let (verdict, text) = if active.gate.alerts.is_empty() {
+        (Verdict::Pass, "no requests to measure")
+    } else if active.measurable_members(state, inputs).is_empty() {
+        (Verdict::NoData, NO_MEMBERS_MESSAGE)
+    } else if active.has_alert_evidence(inputs) {
+        (Verdict::Pass, "no matching alert is firing")
+    } else {
+        (Verdict::NoData, NO_ALERT_MESSAGE)
+    };
+    SeriesVerdict::without_series(is_expired.then_some(verdict), text.to_owned())
 }
 
 impl Series<'_> {
     /// Returns whether the series has exceeded its failure limit.
     pub(crate) fn exceeds_failure_limit(&self) -> bool {
         self.latest.is_some_and(|sample| sample.history.has_failed)
+    }
+
+    /// Returns whether the series has passed a pause of its member's own, which has ended at this time.
+    pub(super) fn has_passed_since(&self, ends_at: Timestamp) -> bool {
+        self.latest.is_some_and(|latest| {
+            latest.verdict == Verdict::Pass
+                && latest.at >= ends_at
+                && latest.history.passes >= self.metric.schedule.min_samples
+                && !latest.history.has_failed
+        })
     }
 
     /// Returns whether the pods get no more requests. The users may have been moved away.
@@ -487,10 +525,12 @@ impl Series<'_> {
 
     /// Returns whether the series is undecided, but not for long enough to need attention.
     fn is_within_grace(&self, active: &AnalysisRun<'_>) -> bool {
-        if !self.is_undecided() {
+        let Some(sample) = self.sample else { return false };
+        // At one request in five seconds, the default soak is over long before `minRequests` have arrived.
+        let is_collecting = self.is_implied() && sample.verdict == Verdict::NoData && sample.history.rate.has_traffic();
+        if !self.is_undecided() && !is_collecting {
             return false;
         }
-        let Some(sample) = self.sample else { return false };
         // A retry can begin long after the end of the pause.
         let updated_at = self.attempt.is_delayed().then_some(self.since);
         let since = sample.history.passed_at.max(active.ends_at).max(updated_at).unwrap_or(Timestamp::EPOCH);

@@ -78,10 +78,12 @@ pub(crate) fn window_result(state: &RolloutState, inputs: &Inputs) -> Option<(Op
         if let Some((verdict, text)) = active.alert_hold(state, inputs) {
             return Some(without_queries(verdict, &text));
         }
-        if !active.gate.alerts.is_empty() && !active.gate.metrics.iter().any(|metric| active.measures(metric)) {
-            return Some(without_queries(Verdict::Pass, "no matching alert is firing"));
-        }
-        let worst = active.judged_series(state, inputs).into_iter().max_by_key(|series| severity(series.verdict()))?;
+        let Some(worst) = active.judged_series(state, inputs).into_iter().max_by_key(|one| severity(one.verdict()))
+        else {
+            let needs_series = active.gate.metrics.iter().any(|metric| active.measures(metric) && !metric.is_implied);
+            let has_passed = active.has_alert_evidence(inputs) && !needs_series;
+            return has_passed.then(|| without_queries(Verdict::Pass, "no matching alert is firing"));
+        };
         // A failed measurement within the failure limit does not fail the gate.
         let verdict =
             worst.verdict().map(|verdict| if verdict == Verdict::Fail { Verdict::Inconclusive } else { verdict });

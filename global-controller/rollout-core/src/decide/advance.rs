@@ -5,6 +5,7 @@ use crds::{IMPLICIT_STAGE, Reason, StagePhase};
 use super::draft::Draft;
 use super::{actions, gate, window};
 use crate::analysis::GateEvaluation;
+use crate::analysis::gaps::find_gaps;
 use crate::common::{MemberName, RunId, RunNumber, Timestamp, format};
 use crate::holds::members::check_canary_removals;
 use crate::holds::{may_advance, may_end_phase, may_enter_stage, may_follow_spec};
@@ -232,15 +233,32 @@ fn describe_step(run: &Run, added: usize) -> String {
     )
 }
 
-/// Records the evidence on which a pause or soak has ended.
+/// Records the evidence on which a pause or soak has ended, and what it has passed over.
 fn record_pass(draft: &mut Draft<'_>, id: RunId) {
-    let Some(run) = draft.state.find_run(id).filter(|run| run.phase.clock().is_some()) else { return };
-    let gate = GateEvaluation::of(run, &draft.state, draft.inputs);
+    let Some(run) = draft.state.find_run(id) else { return };
+    let is_in_pause = run.phase.clock().is_some();
+    let ends_without_gate = run.is_past_steps() && run.gating.gate.is_none();
+    if !is_in_pause && !ends_without_gate {
+        return;
+    }
+    let gaps = find_gaps(run, &draft.state, draft.inputs);
+    let gate = GateEvaluation::of(run, &draft.state, draft.inputs).filter(|_| is_in_pause);
     let Some(run) = draft.state.find_run_mut(id) else { return };
-    run.gating.passed_in_stage = run.stage_name().clone();
+    if is_in_pause {
+        run.gating.passed_in_stage = run.stage_name().clone();
+    }
+    let unmeasured = gaps.notes.join("; ");
+    let is_total = gaps.is_total;
+    if let Some(stage) = run.stages.get_mut(run.stage_index) {
+        stage.gaps = gaps;
+    }
     let Some(gate) = gate else { return };
-    let message = format!("Gate passed: {}", gate.text);
-    run.gating.pass_evidence = gate.text;
+    if is_total {
+        return draft.emit_run_event(id, EventKind::Warning, "NotMeasured", &format!("Not measured: {unmeasured}"));
+    }
+    let text = if unmeasured.is_empty() { gate.text } else { format!("{}; not measured: {unmeasured}", gate.text) };
+    let message = format!("Gate passed: {text}");
+    run.gating.pass_evidence = text;
     run.gating.passed_at = draft.inputs.now;
     draft.emit_run_event(id, EventKind::Normal, "GatePassed", &message);
 }

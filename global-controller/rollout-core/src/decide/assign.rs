@@ -6,6 +6,7 @@ use super::domains::DomainLimits;
 use super::draft::Draft;
 use super::{build_assignment, delayed, release};
 use crate::analysis::Preflight;
+use crate::analysis::catch_up::lacks_baseline;
 use crate::common::{MemberName, RunId, format};
 use crate::holds::{may_follow_spec, may_observe, may_update};
 use crate::model::{
@@ -165,8 +166,10 @@ fn next_members(view: RunView<'_>, stage: usize) -> Vec<MemberName> {
     }
     let RolloutView { state, inputs, .. } = view.rollout;
     let mut ready: Box<dyn Iterator<Item = &MemberName>> = Box::new(view.in_stage(stage, Category::Ready));
-    // The members of other stages are catching up, which has no preflight.
-    if stage == view.run.stage_index
+    if view.run.stage_at(stage).has_succeeded() {
+        // A member that waits for its baseline keeps its place, so that the members after it need not be examined.
+        ready = Box::new(ready.take_while(move |name| !lacks_baseline(view, stage, name)));
+    } else if stage == view.run.stage_index
         && let Some(preflight) = Preflight::of(view.run, state, inputs)
     {
         ready = Box::new(ready.filter(preflight.into_filter(view)));

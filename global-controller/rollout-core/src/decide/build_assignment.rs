@@ -11,12 +11,13 @@ use crds::{
 
 use super::draft::Draft;
 use crate::analysis::AnalysisRun;
+use crate::analysis::catch_up::needs_own_verdict;
 use crate::analysis::unchanged::is_any_suspect;
 use crate::common::{MemberName, RunId};
 use crate::gate::baseline::COMPARABLE_FOR;
 use crate::model::content::MemberContent;
 use crate::model::{
-    AssignmentPolicy, Attempt, ClusterContent, Command, EventKind, Inputs, MemberPhase, MemberRecord, Outage,
+    AssignmentPolicy, Attempt, CatchUp, ClusterContent, Command, EventKind, Inputs, MemberPhase, MemberRecord, Outage,
     PodCanary, Reachability, RestorePoint, RevisionEvent, RolloutState, Run, RunPhase, UpdateStatus,
 };
 use crate::planning::untested::{unplan_content, untested_content};
@@ -175,6 +176,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
     let stage = run.stages.get(draft.inputs.stage_of(run, name, draft.state.members.get(name)));
     let content = untested_content(run, name, &draft.state, draft.inputs);
     let pod_limit = choose_pod_limit(draft, run, name);
+    let needs_own_verdict = needs_own_verdict(run, name, &draft.state, draft.inputs);
     repeat_pause(draft, run, name);
     record_update(draft, run, name, observed);
     record_first_update(draft, run.id);
@@ -184,6 +186,12 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
         record.assigned_at = Some(since);
         record.canary_since = None;
         record.untested_content = content;
+        // A member that is assigned the revision again before its verdict already runs it, and still needs that verdict.
+        record.catch_up = if needs_own_verdict {
+            Some(CatchUp::Measuring)
+        } else {
+            record.catch_up.filter(|one| *one != CatchUp::Failed)
+        };
         // A member that was cordoned while it was postponed catches up after the success, and then waits no longer.
         if matches!(record.attempt, Attempt::Postponed { .. }) {
             record.attempt = Attempt::First;

@@ -39,7 +39,7 @@ pub(crate) fn build_run(
     }
     run.rules = rollout.failures;
     run.follow_settings(rollout);
-    run.gating.defaults = Some(inputs.gates.current_defaults());
+    run.pin_gates(inputs.gates.current_defaults());
     run.coverage = initial_coverage(rollout);
     run.previous_namespaces = previous_namespaces(state, inputs);
     if let NextRun::Successor(base) = next {
@@ -84,6 +84,7 @@ fn continue_from(base: &Run, run: &mut Run) {
     run.retry_requested_at = base.retry_requested_at;
     run.first_failure.clone_from(&base.first_failure);
     run.gating.passed_at = base.gating.passed_at;
+    run.gating.has_catch_up = base.gating.has_catch_up;
     if base.is_progressing() {
         run.gating.passed_in_stage.clone_from(&base.gating.passed_in_stage);
         run.gating.waivers = base.gating.waivers;
@@ -103,6 +104,7 @@ fn continue_from(base: &Run, run: &mut Run) {
         let renamed = || Some(base.stage_at(run.pipeline.find_same_stage(index, &base.pipeline)?));
         if let Some(old) = base.stages.iter().find(|old| old.name == stage.name).or_else(renamed) {
             stage.failures = old.failures;
+            stage.gaps = old.gaps.clone();
             // A stage that restarts with 3 failures among 100 admitted members keeps its budget. Measured against its
             // first step, those failures would reject the run at once (rule 12).
             stage.reached = if old.has_passed() || old.failures > 0 { old.reached } else { 0 };

@@ -51,19 +51,16 @@ fn sync_paused(draft: &mut Draft<'_>, paused: bool) {
 
 /// Pins the defaults of the controller's configuration, if they were not available when the run started (rule 26).
 fn sync_defaults(draft: &mut Draft<'_>, id: RunId) {
-    let Some(run) = draft.state.find_run(id).filter(|run| run.is_progressing() || run.window_ends_at().is_some())
-    else {
-        return;
-    };
+    let Some(run) = draft.state.find_run(id) else { return };
     let stored = run.gating.defaults.clone();
     let needs_source = run.pipeline.needs_source(stored.as_ref().map(|stored| stored.from).unwrap_or_default());
     let is_unchanged = run.is_progressing() && run.first_update_at().is_none();
-    let defaults = Some(draft.inputs.gates.defaults(stored, needs_source, is_unchanged));
-    if defaults == run.gating.defaults {
+    let defaults = draft.inputs.gates.defaults(stored, needs_source, is_unchanged);
+    if Some(&defaults) == run.gating.defaults.as_ref() {
         return;
     }
     let has_changed = draft.update_run(id, |run, _| {
-        run.gating.defaults = defaults;
+        run.pin_gates(defaults);
         let gate = run.build_gate(run.stage_index);
         std::mem::replace(&mut run.gating.gate, gate) != run.gating.gate
     });

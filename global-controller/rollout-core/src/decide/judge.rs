@@ -7,8 +7,8 @@ use super::draft::Draft;
 use super::{build_assignment, delayed, reject};
 use crate::analysis::blame::{Blame, assign_blame};
 use crate::analysis::recheck::{self, RecheckResult};
-use crate::common::{RunId, format};
-use crate::model::{Cause, EventKind, Run};
+use crate::common::{MemberName, RunId, format};
+use crate::model::{CatchUp, Cause, EventKind, Run};
 use crate::progress::category::{Category, describe_unhealthy};
 use crate::progress::reports::MemberProblem;
 use crate::progress::view::RunView;
@@ -20,7 +20,9 @@ const MAX_CAUSE_CHARS: usize = 360;
 pub(super) fn judge_runs(draft: &mut Draft<'_>) {
     for id in draft.live_run_ids() {
         for (problem, failure_text) in draft.run_view(id).map(failed_members).unwrap_or_default() {
-            fail_member(draft, id, &problem, &failure_text);
+            let report = problem.format_report();
+            let event = format!("Cluster {} {failure_text} ({})", problem.name, crds::strip_log_hints(&report));
+            fail_member(draft, id, &problem.name, &event, format_failure(&problem, &failure_text));
         }
         let failure = draft.run_view(id).and_then(find_member_failure).map(|message| (Cause::Members, message));
         let Some((cause, message)) = failure.or_else(|| judge_gate(draft, id)) else { continue };
@@ -84,18 +86,17 @@ fn failed_members(view: RunView<'_>) -> Vec<(MemberProblem, String)> {
     failed
 }
 
-/// Rolls back one member and counts its failure. `failure_text` follows the name of the member.
-fn fail_member(draft: &mut Draft<'_>, id: RunId, problem: &MemberProblem, failure_text: &str) {
-    let name = &problem.name;
+/// Rolls back one member and counts its failure. `event` starts the message of the Event, and the run may quote `cause`.
+pub(super) fn fail_member(draft: &mut Draft<'_>, id: RunId, name: &MemberName, event: &str, cause: String) {
     if !draft.reserve_member(name) {
         return;
     }
-    let message = format!(
-        "Cluster {name} {failure_text} ({}). Rolling it back to its previous state.",
-        crds::strip_log_hints(&problem.format_report())
-    );
+    let message = format!("{event}. Rolling it back to its previous state.");
     draft.emit_run_event(id, EventKind::Warning, "FailedMember", &message);
-    draft.update_record(id, name, |record| record.failed_in = Some(id));
+    draft.update_record(id, name, |record| {
+        record.failed_in = Some(id);
+        record.catch_up = record.catch_up.and(Some(CatchUp::Failed));
+    });
     build_assignment::roll_back(draft, id, name);
     let Some(run) = draft.state.find_run(id) else { return };
     let index = draft.inputs.stage_of(run, name, draft.state.members.get(name));
@@ -108,7 +109,7 @@ fn fail_member(draft: &mut Draft<'_>, id: RunId, problem: &MemberProblem, failur
     }
     // The run's failure message is about its worst stage, so the member that it quotes must be from that stage.
     if run.first_failure.is_empty() || run.worst_stage().name != worst_before {
-        run.first_failure = format_failure(problem, failure_text);
+        run.first_failure = cause;
     }
 }
 

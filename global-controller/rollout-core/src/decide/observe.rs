@@ -4,10 +4,11 @@ use crds::{Intent, PodState, ReportOutcome, RolloutAssignmentSpec, RolloutAssign
 
 use super::draft::Draft;
 use super::inherit;
+use crate::analysis::catch_up::has_missed_its_pauses;
 use crate::common::{MemberName, TimeDelta, Timestamp, format};
 use crate::model::{
-    EventKind, Inputs, MemberPhase, MemberRecord, Outage, Reachability, RollbackCheck, RolloutState, Run, RunPhase,
-    Stability, UpdateStatus,
+    CatchUp, EventKind, Inputs, MemberPhase, MemberRecord, Outage, Reachability, RollbackCheck, RolloutState, Run,
+    RunPhase, Stability, UpdateStatus,
 };
 use crate::planning::withholding::is_withheld;
 use crate::progress::category::suspends_deadline;
@@ -93,6 +94,9 @@ fn observe_member(name: &MemberName, record: &MemberRecord, state: &RolloutState
         let min_ready = run.rules.min_ready();
         let tracks_readiness = (inputs.is_reachable(name) && run.evaluates_members()) || min_ready == TimeDelta::ZERO;
         next = record_after_report(record, assignment, report, tracks_readiness.then_some(min_ready), inputs.now);
+        if matches!(next.phase, MemberPhase::Healthy { .. }) && has_missed_its_pauses(run, name, record, inputs) {
+            next.catch_up = Some(CatchUp::Measuring);
+        }
     }
     // `Accepted` only means that the agent has started.
     if let Some((_, report)) = inputs.report(name).filter(|(_, report)| report.outcome != ReportOutcome::Accepted) {

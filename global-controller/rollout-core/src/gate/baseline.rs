@@ -184,7 +184,7 @@ pub(crate) enum TrafficFinding {
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct TrafficTest {
     pub finding: TrafficFinding,
-    /// Whether the revision has had the usual traffic for three minutes. A later drop did not come with the update.
+    /// Whether the revision has had the usual traffic for three minutes. Once the member has passed, a later drop is not blamed on it.
     pub has_served: bool,
     /// The usual successful requests per second. 0 until the first measurement.
     pub usual_rate: f64,
@@ -197,17 +197,28 @@ pub(crate) struct TrafficTest {
     collapsed: Responses,
 }
 
+/// Which losses of traffic count on a member, besides a collapse that comes with the update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Strictness {
+    /// None. Over hours, some dip in the traffic coincides with a scanner.
+    Lenient,
+    /// A partial loss of successful requests. An unchanged member may be watched until its users go home.
+    Unchanged,
+    /// That, and a collapse after good minutes, as in a deadlock.
+    Updated,
+}
+
 impl TrafficTest {
-    /// Adds the latest `window`, whose last `new_seconds` no earlier one has covered. `is_strict` is whether a partial loss of
-    /// successful requests counts. Over hours, some dip in the traffic coincides with a scanner.
+    /// Adds the latest `window`, whose last `new_seconds` no earlier one has covered.
     pub fn observe(
         &mut self,
         window: Responses,
         new_seconds: f64,
         baseline: &BaselinePeriod,
         pods: ObservedPods,
-        is_strict: bool,
+        strictness: Strictness,
     ) {
+        let is_strict = strictness != Strictness::Lenient;
         let pod_share = pods.share();
         if self.usual_rate <= 0.0 {
             self.usual_rate = baseline.successful_rate;
@@ -227,7 +238,7 @@ impl TrafficTest {
         let least_share = if is_refusing_most && !self.has_served { REFUSED_SHARE } else { COLLAPSED_SHARE };
         let answered = window.answered();
         let has_collapsed = answered < least_share * expected || has_lost_some;
-        if !has_collapsed || (self.has_served && !is_refusing) {
+        if !has_collapsed || (self.has_served && !is_refusing && strictness != Strictness::Updated) {
             // Client errors that replace the answers little by little must not become the usual ones.
             let share = if are_replacing { 0.0 } else { (new_seconds / FOLLOW_SECONDS).min(0.5) };
             self.usual_rate += (answered / pod_share / window.seconds - self.usual_rate) * share;

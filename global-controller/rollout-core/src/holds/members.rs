@@ -2,6 +2,7 @@
 
 use crds::RollbackMode;
 
+use crate::analysis::catch_up::{CatchUpResult, judge_catch_ups, list_lacking_baselines};
 use crate::analysis::delayed::{Delay, describe_delay, list_awaited_members, may_still_fail};
 use crate::analysis::holds::GateHold;
 use crate::analysis::missing_series::describe_missing_series;
@@ -243,6 +244,10 @@ pub(crate) fn check_updates(view: RunView<'_>) -> Result<(), WaitingOn> {
     })?;
     check_policies(view, Category::PolicyHeld)?;
     check_policies(view, Category::WindowClosed)?;
+    if let Some((_, name)) = list_lacking_baselines(view).next() {
+        let diagnosis = Diagnosis::new(format!("on cluster {name}"));
+        return Err(WaitingOn::Preflight { finding: PreflightFinding::Pending, diagnosis });
+    }
     // Nothing holds these members, so the next decision updates them.
     require_none(view.names(Category::Ready), |_| WaitingOn::Decision)
 }
@@ -361,6 +366,25 @@ pub(super) fn catch_up_held(view: RunView<'_>) -> WaitingOn {
         members: view.names(Category::RollingBack).concat(view.names(Category::RollbackEnded)),
         pending: view.pending_members().len(),
         is_latest_run: run.number == view.rollout.state.header.runs_started,
+    }
+}
+
+/// Checks that every member that has caught up has passed the gate (rule 35).
+pub(crate) fn check_catch_up_analysis(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let mut held = Vec::new();
+    let mut pending = Vec::new();
+    for (name, result) in judge_catch_ups(view) {
+        match result {
+            CatchUpResult::Ended(_) | CatchUpResult::Failed(_) => return Err(WaitingOn::Decision),
+            CatchUpResult::Held { verdict, text } => held.push((name, text, None, Some(verdict))),
+            CatchUpResult::Pending { text, until } => pending.push((name, text, until, None)),
+        }
+    }
+    let worst = if held.is_empty() { pending } else { held };
+    let members = worst.iter().map(|(name, ..)| (*name).clone()).collect();
+    match worst.into_iter().next() {
+        Some((_, text, until, verdict)) => Err(WaitingOn::CatchUpAnalysis { members, text, until, verdict }),
+        None => Ok(()),
     }
 }
 

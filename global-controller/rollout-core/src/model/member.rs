@@ -52,6 +52,9 @@ pub struct MemberRecord {
     /// Whether the member's success rate has delayed or undone its update in this run.
     #[serde(default, skip_serializing_if = "crate::common::is_default")]
     pub attempt: Attempt,
+    /// Set if no pause or soak of this run follows the member's update, until the member has passed the gate by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub catch_up: Option<CatchUp>,
     /// The policy of the member's assignment.
     #[serde(default)]
     pub policy: AssignmentPolicy,
@@ -82,6 +85,17 @@ pub struct MemberRecord {
     /// afterward (rules 18 and 22).
     #[serde(default, rename = "awaitsPodDeletion", skip_serializing_if = "std::ops::Not::not")]
     pub is_deadline_suspended: bool,
+}
+
+/// Where a member stands with the gate, if it got the revision after its stage had passed (rule 35).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum CatchUp {
+    /// The member has no verdict yet.
+    Measuring,
+    /// The member had no requests to judge.
+    Unmeasured,
+    /// The member has failed, and was assigned a rollback.
+    Failed,
 }
 
 /// Where a member stands with the success rate of its run (rules 91 to 93).
@@ -354,6 +368,7 @@ impl MemberRecord {
         self.phase = MemberPhase::Planned;
         self.stage = None;
         self.attempt = Attempt::First;
+        self.catch_up = None;
         self.untested_content = None;
         self.ready_since = None;
         self.stability = Stability::default();

@@ -9,6 +9,9 @@ use crate::common::{MemberName, StageName};
 use crate::gate::Analysis;
 use crate::model::Resolution;
 
+/// The soak of a stage that states none: two measurements at the default interval.
+const DEFAULT_SOAK_SECONDS: u32 = 60;
+
 /// The stages that a revision passes through, with their order of members and their analysis.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -57,7 +60,7 @@ pub struct Stage {
     pub steps: Vec<Step>,
     /// The seconds for which the stage must stay healthy at its end.
     pub soak_seconds: u32,
-    /// Whether the soak exists only because the stage has an analysis and no pause.
+    /// Whether the soak is one that the run has added, so that the stage's last members are measured (rule 96).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_default_soak: bool,
     /// The maximum number of members updating at once.
@@ -117,7 +120,7 @@ impl Pipeline {
         other.stages.iter().enumerate().position(|(other_index, candidate)| {
             candidate.targets == stage.targets
                 && candidate.selector == stage.selector
-                && candidate.soak_seconds == stage.soak_seconds
+                && candidate.own_soak_seconds() == stage.own_soak_seconds()
                 && candidate.own_steps().eq(stage.own_steps())
                 && other.analysis_of(other_index) == self.analysis_of(index)
         })
@@ -134,9 +137,11 @@ impl Pipeline {
         })
     }
 
-    /// Returns whether the analysis of any stage queries a configured Prometheus source.
+    /// Returns whether the gate of any stage would query a configured Prometheus source.
     pub(crate) fn needs_source(&self, default: crds::MeasuredFrom) -> bool {
-        let needs_source = |analysis: &Analysis| analysis.parts().any(|part| part.needs_source(default));
+        let needs_source = |analysis: &Analysis| {
+            (analysis.adds_default_gate && default.is_hub()) || analysis.parts().any(|part| part.needs_source(default))
+        };
         (0..self.stages.len()).any(|index| self.analysis_of(index).map_or(default.is_hub(), needs_source))
     }
 
@@ -180,6 +185,36 @@ impl Stage {
         self.steps.iter().filter(|step| !step.is_added)
     }
 
+    /// Returns the soak that the spec states, in seconds.
+    fn own_soak_seconds(&self) -> u32 {
+        if self.has_default_soak { 0 } else { self.soak_seconds }
+    }
+
+    /// Returns whether the spec states a pause or a soak.
+    pub(crate) fn has_own_pause(&self) -> bool {
+        self.own_soak_seconds() > 0 || self.steps.iter().any(|step| step.pause_seconds > 0)
+    }
+
+    /// Returns whether a pause or the soak follows the update of all pods of all members.
+    pub(crate) fn ends_with_pause(&self) -> bool {
+        let is_last_pause = |step: &Step| step.weight == Weight::FULL && step.pods.is_none() && step.pause_seconds > 0;
+        self.soak_seconds > 0 || self.steps.iter().any(is_last_pause)
+    }
+
+    /// Gives the stage the default soak.
+    pub(crate) fn add_default_soak(&mut self) {
+        self.soak_seconds = match self.longest_pause() {
+            0 => DEFAULT_SOAK_SECONDS,
+            seconds => seconds.min(DEFAULT_SOAK_SECONDS),
+        };
+        self.has_default_soak = true;
+    }
+
+    /// Returns for how long a member that catches up is measured, in seconds: as long as the shortest step measures.
+    pub(crate) fn catch_up_seconds(&self) -> u32 {
+        self.pauses().filter(|seconds| *seconds > 0).min().unwrap_or(DEFAULT_SOAK_SECONDS)
+    }
+
     /// Returns whether the first step is the stage's `approvalBefore`.
     pub(crate) fn has_approval_before(&self) -> bool {
         self.steps.first().is_some_and(|step| step.weight == Weight::ZERO)
@@ -220,7 +255,7 @@ impl Stage {
 
     /// Returns whether the stage sets no steps and no soak, so that it is the same as a catch-up.
     pub(crate) fn is_trivial(&self) -> bool {
-        self.steps.is_empty() && (self.soak_seconds == 0 || self.has_default_soak)
+        self.steps.is_empty() && self.own_soak_seconds() == 0
     }
 }
 

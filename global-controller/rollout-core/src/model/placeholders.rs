@@ -27,7 +27,8 @@ pub(crate) struct QueryScope<'a> {
 
 impl Run {
     /// Returns the workloads for which a metric has separate series. The only entry is `None` if the metric selects no
-    /// workload, or if the payload does not show which. An empty `variant` stands for all of them.
+    /// workload, or if the payload does not show which. An implied metric has no entry then. An empty `variant` stands for all
+    /// of them.
     pub(crate) fn workloads_of(&self, metric: &Metric, variant: &str) -> Vec<Option<MeasuredWorkload>> {
         if !metric.rule.any_template(Template::selects_workload) {
             return vec![None];
@@ -35,11 +36,17 @@ impl Run {
         if !metric.workloads.is_empty() {
             return metric.workloads.iter().cloned().map(Some).collect();
         }
-        let workloads = list_workloads(&self.payload, variant);
+        let mut workloads = list_workloads(&self.payload, variant);
+        if metric.is_implied {
+            workloads.retain(|workload| pod_name_pattern(workload).is_some());
+        }
         // With workloads cart and checkout, a success rate measures each. A custom query has no value for
         // `{{workload}}` then (rules 25 and 26).
         let limit = if metric.rule.counts_requests() { MAX_WORKLOADS } else { 1 };
-        if (1..=limit).contains(&workloads.len()) { workloads.into_iter().map(Some).collect() } else { vec![None] }
+        if (1..=limit).contains(&workloads.len()) {
+            return workloads.into_iter().map(Some).collect();
+        }
+        if metric.is_implied { Vec::new() } else { vec![None] }
     }
 
     /// Renders the queries of a metric for all of its workloads.
@@ -156,8 +163,8 @@ impl Run {
             return None;
         }
         // A built-in duration has the placeholders of its success rate.
-        let is_implied = |metric: &Metric| metric.rule.max_slowdown().is_some() && metric.built_in.is_some();
-        self.gate_of(index)?.metrics.iter().filter(|metric| !is_implied(metric)).find_map(|metric| {
+        let is_derived = |metric: &Metric| metric.rule.max_slowdown().is_some() && metric.built_in.is_some();
+        self.gate_of(index)?.metrics.iter().filter(|metric| !is_derived(metric)).find_map(|metric| {
             let scope = QueryScope {
                 rollout: "",
                 pods: None,

@@ -103,14 +103,10 @@ impl Rollout {
         if pipeline.resolution.problem.is_some() {
             return None;
         }
-        let mut pausing =
-            (0..pipeline.stages.len()).filter(|index| pipeline.stage_at(*index).longest_pause() > 0).peekable();
-        if pausing.peek().is_none() {
-            return Some("Only health is checked during a run, because the rollout has no analysis, pause or soak");
-        }
-        pausing
-            .all(|index| pipeline.analysis_of(index).is_some_and(|analysis| analysis.timer_only))
-            .then_some("Only health is checked during pauses, because analysis.timerOnly is set")
+        let is_timer = |index| pipeline.analysis_of(index).is_some_and(|analysis| analysis.timer_only);
+        let mut written =
+            (0..pipeline.stages.len()).filter(|index| pipeline.stage_at(*index).name != crds::IMPLICIT_STAGE);
+        written.all(is_timer).then_some("Only health is checked, because the analysis turns all metrics off")
     }
 }
 

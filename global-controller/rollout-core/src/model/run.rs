@@ -1,8 +1,8 @@
 //! A run takes one revision through one immutable pipeline.
 
+mod gates;
 mod position;
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::{MemberName, RunId, RunNumber, StageName, TimeDelta, Timestamp, format};
 use crate::gate::baseline::Discovery;
-use crate::gate::{Analysis, Gate, GateDefaults, GateId, Metric, QueryEvidence};
+use crate::gate::{Gate, GateDefaults, GateId, QueryEvidence};
 use crate::model::{
-    AssignmentPolicy, Attempt, ContentId, ContentProgress, Coverage, FailureRules, MemberPhase, MemberRecord,
+    AssignmentPolicy, Attempt, CatchUp, ContentId, ContentProgress, Coverage, FailureRules, MemberPhase, MemberRecord,
     OnConflict, Payload, Pipeline, Prerequisites, Rollout, Stage, StageProgress, Step, Weight,
 };
 
@@ -177,6 +177,9 @@ pub struct GateProgress {
     /// Whether an approver has allowed the current step to update all pods of the members that cannot have a canary (rule 9).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_full_update_approved: bool,
+    /// Whether members of the accepted run are being measured in their catch-up, or wait for their baseline (rule 35).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_catch_up: bool,
 }
 
 /// What a user has accepted with `resume`. A failure is never waived.
@@ -563,7 +566,17 @@ impl Run {
 
     /// Returns whether a member fails if it stops being healthy.
     pub(crate) fn judges_health(&self, record: &MemberRecord) -> bool {
-        self.is_progressing() && self.can_undo(record)
+        (self.is_progressing() && self.can_undo(record)) || (self.measures_catch_up(record) && !record.drifted)
+    }
+
+    /// Returns whether a member has caught up with this accepted run, and has yet to pass its gate (rule 35).
+    pub(crate) fn measures_catch_up(&self, record: &MemberRecord) -> bool {
+        self.catch_up_of(record) == Some(CatchUp::Measuring) && record.phase.is_assigned()
+    }
+
+    /// Returns the state of a member's catch-up. Until the run is accepted, its stages measure such members like any other.
+    pub(crate) fn catch_up_of(&self, record: &MemberRecord) -> Option<CatchUp> {
+        record.catch_up.filter(|_| self.is_accepted() && record.run == self.id)
     }
 
     /// Returns whether a rejection of this run would undo a member's update. Once the revision is accepted, that applies only
@@ -644,8 +657,8 @@ impl Run {
     /// Returns whether members of the stage with this index have passed a pause or soak.
     fn has_passed_pause(&self, index: usize) -> bool {
         let stage = self.stage_at(index);
-        // An empty or expedited stage can succeed without any pause.
-        if stage.reached == 0 || stage.is_expedited {
+        // An empty or expedited stage can succeed without any pause, and one without requests without any evidence.
+        if stage.reached == 0 || stage.is_expedited || stage.gaps.is_total {
             return false;
         }
         if stage.has_passed() {
@@ -721,31 +734,6 @@ impl Run {
     /// Returns the number of completed steps in a stage that has not succeeded.
     pub(crate) fn completed_steps(&self, index: usize) -> usize {
         if index == self.stage_index { self.step } else { 0 }
-    }
-
-    /// Returns the gate for the members of a stage.
-    pub(crate) fn gate_of(&self, index: usize) -> Option<Cow<'_, Gate>> {
-        if index == self.stage_index {
-            return self.gating.gate.as_ref().map(Cow::Borrowed);
-        }
-        self.build_gate(index).map(Cow::Owned)
-    }
-
-    /// Builds the gate of a stage from its analysis and the run's defaults.
-    pub(crate) fn build_gate(&self, index: usize) -> Option<Gate> {
-        let analysis = self.pipeline.analysis_of(index);
-        let mut gate = Gate::of_analysis(analysis.unwrap_or(&Analysis::default()), self.gating.defaults.as_ref())?;
-        // The hub's agent cannot see the pods, so Prometheus counts their restarts.
-        if self.payload.is_on_hub() {
-            let restarts: Vec<_> = gate.metrics.iter().filter_map(Metric::restart_metric).collect();
-            gate.metrics.extend(restarts);
-        }
-        Some(gate)
-    }
-
-    /// Returns whether the analysis of the current stage asks for plain timers.
-    pub(crate) fn is_timer_only(&self) -> bool {
-        self.pipeline.analysis_of(self.stage_index).is_some_and(|analysis| analysis.timer_only)
     }
 
     /// Returns the time at which the rollback window ends, while it is open.

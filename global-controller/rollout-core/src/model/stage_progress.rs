@@ -36,6 +36,19 @@ pub struct StageProgress {
     /// The policy that forbids skipping the stage, while it is empty (rule 75).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub required_by: Option<String>,
+    /// What the stage's last pause or soak did not measure.
+    #[serde(default, skip_serializing_if = "crate::common::is_default")]
+    pub gaps: Gaps,
+}
+
+/// What a gate has passed over, because there was nothing to measure (rule 96).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Gaps {
+    /// Lowercase fragments that follow "not measured:", each with its cause.
+    pub notes: Vec<String>,
+    /// Whether the gate had no evidence at all.
+    pub is_total: bool,
 }
 
 impl StageProgress {
@@ -60,6 +73,7 @@ impl StageProgress {
             max_failures: IntOrPercent::Count(0),
             is_expedited: false,
             required_by: None,
+            gaps: Gaps { notes: Vec::new(), is_total: false },
         }
     }
 

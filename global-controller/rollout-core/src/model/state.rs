@@ -411,9 +411,11 @@ impl RolloutState {
         analyses.any(|(_, analysis)| analysis.alerts.is_some())
     }
 
-    /// Returns the runs whose own analysis can still reject them.
+    /// Returns the runs whose own analysis can still reject them, or fail a member that catches up.
     pub(crate) fn measured_runs(&self) -> impl Iterator<Item = &Run> {
-        self.live_runs().filter(|run| !self.header.deleting && (run.is_progressing() || run.window_ends_at().is_some()))
+        let is_measured =
+            |run: &&Run| run.is_progressing() || run.window_ends_at().is_some() || run.gating.has_catch_up;
+        self.live_runs().filter(is_measured).filter(|_| !self.header.deleting)
     }
 
     /// Returns whether a member has, or may have, an update that is not final. Its previous state is then kept through

@@ -113,7 +113,7 @@ fn describe_lag(measured: &[&Found<'_>]) -> String {
 }
 
 fn describe_checks(gate: &Gate, metric: &Metric, measured: &[&Found<'_>]) -> String {
-    let mut checks = vec!["server errors"];
+    let mut checks = if metric.rule.ignores_server_errors() { Vec::new() } else { vec!["server errors"] };
     if metric.built_in.is_some() {
         checks.extend(["client errors", "traffic"]);
     }
@@ -128,7 +128,7 @@ fn describe_checks(gate: &Gate, metric: &Metric, measured: &[&Found<'_>]) -> Str
             skipped
                 .push(format!("duration not checked on {}: too few timed requests", format::named_clusters(&untimed)));
         }
-    } else if metric.built_in.is_none() {
+    } else if gate.metrics.iter().all(|metric| metric.built_in.is_none()) {
         skipped.push("add successRate.duration to check the duration".to_owned());
     }
     [vec![format!("checks {}", checks.join(", "))], skipped].concat().join("; ")
@@ -143,9 +143,10 @@ fn describe_problem(metric: &Metric, others: &[&Found<'_>], inputs: &Inputs) -> 
         return Some(problem.with_remedy("Check the metric source", None));
     }
     let context = format!("no requests on {clusters}");
-    Some(match &first.baseline.mismatch {
+    let problem = match &first.baseline.mismatch {
         Some(mismatch) => describe_mismatch(mismatch, metric, first.member, inputs).with_context(&context),
         None if first.preflight.total_is_empty => Diagnosis::new(context).with_remedy(CHECK_SCRAPING, None),
         None => Diagnosis::new(context),
-    })
+    };
+    Some(if metric.is_implied { Diagnosis::new(format!("{}; not measured there", problem.text)) } else { problem })
 }

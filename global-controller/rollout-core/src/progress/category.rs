@@ -6,7 +6,7 @@ use super::pod_canary::find_canary_obstacle;
 use super::reports::current_report;
 use crate::common::{MemberName, RunId, TimeDelta, Timestamp, format};
 use crate::model::stability::{Instability, MAX_POD_FAILURES};
-use crate::model::{FailureRules, Inputs, MemberPhase, MemberRecord, Outage, Reachability, Run};
+use crate::model::{CatchUp, FailureRules, Inputs, MemberPhase, MemberRecord, Outage, Reachability, Run};
 use crate::planning::policy::{next_policy_edge, policy_block};
 use crate::planning::untested::untested_content;
 use crate::planning::withholding::is_withheld;
@@ -93,6 +93,8 @@ pub(crate) struct Progress {
     pub needs_observe: bool,
     /// Whether the member has fallen behind its wave, and must pass before its stage ends (rule 93).
     pub is_delayed: bool,
+    /// The state of the member's catch-up. A member that is unreachable or cordoned is not being measured.
+    pub catch_up: Option<CatchUp>,
 }
 
 /// Returns a member's progress, and the time at which it changes without new input. Returns `None` if no run is responsible.
@@ -142,8 +144,18 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
         is_updating: phase.is_updating() && !inputs.is_unreachable(name) && !is_idle && category != Category::Ready,
         needs_observe: is_advancing && category != Category::Paused && needs_observe(member, run, phase),
         is_delayed: is_delayed && !needs_no_pass,
+        catch_up: find_catch_up(member, run),
     };
-    Some((progress, due))
+    let catch_up_end = record.and_then(|record| run.catch_up_ends_at(progress.stage, record));
+    Some((progress, due.into_iter().chain(catch_up_end.filter(|at| *at > inputs.now)).min()))
+}
+
+/// Returns [`Progress::catch_up`].
+fn find_catch_up(member: &Member<'_>, run: &Run) -> Option<CatchUp> {
+    let record = member.record?;
+    let state = run.catch_up_of(record)?;
+    let is_measured = run.measures_catch_up(record) && member.inputs.is_available(member.name);
+    (state != CatchUp::Measuring || is_measured).then_some(state)
 }
 
 /// Returns whether a member's success rate without the revision keeps `run` from updating it (rules 91 and 92).

@@ -10,7 +10,7 @@ use super::category::{Category, Progress, assess_progress, next_observation};
 use super::rollback::{RollbackCategory, assess_rollback};
 use super::upkeep::{Upkeep, assess_upkeep};
 use crate::common::{MemberName, RunId, Timestamp};
-use crate::model::{Inputs, RolloutState};
+use crate::model::{CatchUp, Inputs, RolloutState};
 use crate::target::{Member, Selection};
 
 /// A set of members. A member is in at most one group of each kind.
@@ -22,6 +22,8 @@ pub(crate) enum Group {
     Unobserved(RunId),
     /// The members that have fallen behind their wave in a run (rule 93).
     Delayed(RunId),
+    /// The members whose catch-up with a run is in this state (rule 35).
+    CatchUp(RunId, CatchUp),
     /// The members with this progress away from a rejected revision.
     Rollback(RollbackCategory),
     /// The members whose assignment is out of date in this way.
@@ -106,7 +108,8 @@ impl Entry {
         let progress = self.progress.map(|progress| Group::Progress(progress.run, progress.category));
         let unobserved = self.progress.filter(|progress| progress.needs_observe).map(|one| Group::Unobserved(one.run));
         let delayed = self.progress.filter(|progress| progress.is_delayed).map(|one| Group::Delayed(one.run));
-        [progress, unobserved, delayed, self.rollback.map(Group::Rollback), self.upkeep.map(Group::Upkeep)]
+        let catch_up = self.progress.and_then(|one| Some(Group::CatchUp(one.run, one.catch_up?)));
+        [progress, unobserved, delayed, catch_up, self.rollback.map(Group::Rollback), self.upkeep.map(Group::Upkeep)]
             .into_iter()
             .flatten()
     }

@@ -7,7 +7,9 @@ use super::reports::{MemberProblem, current_report, member_problem, rollback_pro
 use super::rollback::RollbackCategory;
 use super::tally::{Group, StageCounts, Tally};
 use crate::common::{MemberName, ShortList};
-use crate::model::{ContentId, Inputs, MemberPhase, NoOpCheck, RollbackCheck, RolloutState, Run, RunPhase, Weight};
+use crate::model::{
+    CatchUp, ContentId, Inputs, MemberPhase, NoOpCheck, RollbackCheck, RolloutState, Run, RunPhase, Weight,
+};
 use crate::planning::untested::retested_content;
 
 /// A rollout's state and inputs, with the tally of its members.
@@ -108,6 +110,11 @@ impl<'a> RunView<'a> {
         self.rollout.tally.members(Group::Delayed(self.run.id))
     }
 
+    /// Returns the members whose catch-up is in this state, in plan order (rule 35).
+    pub fn catching_up(&self, state: CatchUp) -> impl Iterator<Item = &'a MemberName> + use<'a> {
+        self.rollout.tally.members(Group::CatchUp(self.run.id, state))
+    }
+
     /// Returns the first members in a category.
     pub fn names(&self, category: Category) -> ShortList<MemberName> {
         self.rollout.names(Group::Progress(self.run.id, category))
@@ -124,7 +131,9 @@ impl<'a> RunView<'a> {
 
     /// Returns whether a later stage than that of a member has passed a pause (rule 83).
     pub fn is_outweighed(&self, name: &MemberName) -> bool {
-        self.rollout.tally.progress_of(name).is_some_and(|progress| self.run.has_later_evidence(progress.stage))
+        // A catch-up that fails rolls back only its own member, so no other stage speaks against that.
+        let progress = self.rollout.tally.progress_of(name).filter(|progress| progress.catch_up.is_none());
+        progress.is_some_and(|progress| self.run.has_later_evidence(progress.stage))
     }
 
     /// Like [`Self::problems`], without the members that a later stage outweighs.

@@ -196,6 +196,7 @@ impl SavedRun {
         };
         let mut run =
             Run::new(self.number, Payload { revision: self.revision.clone(), content }, pipeline, self.started_at);
+        run.pin_gates(inputs.gates.current_defaults());
         for SavedStage(name, phase, failures, has_approval_before, _) in &self.stages {
             let Some(index) = run.stages.iter().position(|stage| stage.name == *name) else { continue };
             // An `approvalBefore` that was added to the run (rules 9 and 75) is not in the spec's pipeline, and the
@@ -223,7 +224,6 @@ impl SavedRun {
         run.acceptance = self.acceptance;
         run.failure.clone_from(&self.failure);
         run.gating.measured_since = inputs.now;
-        run.gating.defaults = Some(inputs.gates.current_defaults());
         run.gating.gate = run.build_gate(run.stage_index);
         run
     }

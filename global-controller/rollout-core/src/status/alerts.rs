@@ -16,11 +16,11 @@ use crate::common::{RolloutName, TimeDelta, Timestamp, format};
 use crate::holds::check_gate_hold;
 use crate::holds::members::unreachable_reason;
 use crate::holds::rollback::incomplete_rollback;
-use crate::model::{AlertKey, AlertKind, Inputs, RaisedAlert, RolloutState, Run, RunPhase};
+use crate::model::{AlertKey, AlertKind, CatchUp, Inputs, RaisedAlert, RolloutState, Run, RunPhase};
 use crate::planning::next_run::run_ahead_of_queue;
 use crate::progress::category::Category;
 use crate::progress::tally::Tally;
-use crate::progress::view::RolloutView;
+use crate::progress::view::{RolloutView, RunView};
 use crate::waiting::{PayloadDescription, WaitingOn};
 
 /// How long a resolved alert continues to be sent. Alertmanager expires its notification log after
@@ -182,6 +182,11 @@ pub(crate) fn firing_alerts(
         let key = AlertKey { reason: Some(hold.reason()), ..AlertKey::of(AlertKind::Held, state.accepted_run()) };
         add(key, hold.message_with_steps(name, inputs));
     }
+    if let Some(run) = state.accepted_run()
+        && let Some(text) = describe_failed_catch_up(view.of(run))
+    {
+        add(AlertKey::of(AlertKind::GateFailed, Some(run)), text);
+    }
     if let Some(degraded) = degraded_after_success(state, inputs) {
         add(AlertKey::of(AlertKind::GateFailed, state.successful_run()), degraded.message_with_steps(name, inputs));
     }
@@ -200,6 +205,19 @@ pub(crate) fn firing_alerts(
         firing.retain(|key, _| key.kind != AlertKind::RolledBack);
     }
     firing
+}
+
+/// Describes the members that have failed in their catch-up, unless the hold for too many of them already alerts (rule 35).
+fn describe_failed_catch_up(view: RunView<'_>) -> Option<String> {
+    let failed: Vec<_> = view.catching_up(CatchUp::Failed).collect();
+    (!failed.is_empty() && !view.run.is_catch_up_held() && !view.rollout.inputs.desired.is_deleted()).then(|| {
+        let revision = view.run.revision_name();
+        let failures = view.run.describe_member_failures();
+        format!(
+            "Rolled back {}, which failed in the catch-up with revision {revision} ({failures})",
+            format::named_clusters(&failed)
+        )
+    })
 }
 
 /// Returns the alert for a waiting reason, unless it is no hold or has an alert of its own.

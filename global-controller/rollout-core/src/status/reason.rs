@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use crate::analysis::window::window_failure;
 use crate::common::{MemberName, ShortList, format};
 use crate::holds::members::{
-    check_claims, check_deadlines, check_obstacles, check_policies, check_updates, no_members,
+    check_catch_up_analysis, check_claims, check_deadlines, check_obstacles, check_policies, check_updates, no_members,
 };
 use crate::holds::rollback::{incomplete_rollback, rollback_in_progress};
 use crate::holds::{may_end_phase, may_follow_spec, may_observe, may_start};
@@ -115,12 +115,17 @@ fn check_withdrawn(view: RolloutView<'_>, members: ShortList<MemberName>) -> Res
 fn check_caught_up(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
     let pending = view.pending_members();
+    let analysis = if run.is_catch_up_held() { Ok(()) } else { check_catch_up_analysis(view) };
+    if analysis.as_ref().is_err_and(WaitingOn::is_hold) {
+        return analysis;
+    }
     if pending.is_empty() && !run.is_catch_up_held() {
-        return check_selection(view, rollout);
+        return check_selection(view, rollout).and(analysis);
     }
     let (cordoned, deferred): (Vec<_>, Vec<_>) =
         pending.into_iter().partition(|name| inputs.is_blocked_by_cordon(name, state.phase_in(run, name)));
     if !run.is_catch_up_held() && deferred.iter().all(|name| inputs.is_unreachable(name)) {
+        analysis?;
         return Err(WaitingOn::Deferred {
             members: deferred.into_iter().cloned().collect(),
             cordoned: cordoned.into_iter().cloned().collect(),
@@ -200,8 +205,9 @@ pub(crate) fn catch_up_hold(view: RolloutView<'_>, waiting: Option<&WaitingOn>) 
     if run.is_catch_up_held() && (has_failed || !view.pending_members().is_empty()) {
         return may_observe(view).err().filter(|reason| !matches!(reason, WaitingOn::Invalid { .. }));
     }
-    let mut reasons =
-        [check_catch_up(view), check_policies(view, Category::PolicyHeld)].into_iter().filter_map(Result::err);
+    let mut reasons = [check_catch_up(view), check_policies(view, Category::PolicyHeld), check_catch_up_analysis(view)]
+        .into_iter()
+        .filter_map(Result::err);
     reasons.find(WaitingOn::is_hold)
 }
 

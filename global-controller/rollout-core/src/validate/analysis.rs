@@ -45,6 +45,15 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
     let is_empty = success_rate.is_none() && metrics.is_empty() && alerts.is_none() && analysis.templates.is_empty();
     let message = "must not be combined with templates, successRate, metrics or alerts";
     problems.require(!analysis.timer_only || is_empty, &format!("{path}.timerOnly"), "true", message);
+    let is_contradictory = analysis.timer_only && analysis.default_gate == Some(true);
+    problems.require(!is_contradictory, &format!("{path}.defaultGate"), "true", "must not be combined with timerOnly");
+    let adds_default_gate = analysis.default_gate.unwrap_or(!analysis.timer_only);
+    if let Some(crds::SuccessRate { max_slowdown: Some(factor), good: Some(_), duration: None, .. }) =
+        &analysis.success_rate
+    {
+        let message = "needs a query in duration if good and total are set and defaultGate is false";
+        problems.require(adds_default_gate, &format!("{path}.successRate.maxSlowdown"), factor, message);
+    }
     let mut alerts = alerts.as_ref().map(|alerts| check_alerts(path, alerts, problems));
     if let Some((alerts, rate)) = alerts.as_mut().zip(success_rate.as_ref()) {
         alerts.namespaces.extend(rate.workloads.iter().map(|workload| workload.namespace.clone()));
@@ -57,7 +66,8 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
         success_rate,
         metrics: parsed,
         alerts,
-        timer_only: analysis.timer_only,
+        timer_only: is_empty && !adds_default_gate,
+        adds_default_gate,
         schedule,
         templates: (!analysis.templates.is_empty()).then(BTreeMap::new),
     }
@@ -65,10 +75,6 @@ pub(super) fn check_analysis(path: &str, analysis: &crds::Analysis, problems: &m
 
 /// Rejects queries whose ranges cannot produce evidence in time (rule 25).
 pub(super) fn check_ranges(path: &str, analysis: &Analysis, stage: &Stage, problems: &mut Problems) {
-    // A longer range extends a soak that the user did not choose.
-    if stage.has_default_soak {
-        return;
-    }
     let Some((pause, total)) = Step::pause_bounds(&stage.steps, stage.soak_seconds) else { return };
     for (field, query) in analysis.queries(path) {
         let metric = analysis.metrics.iter().find(|metric| metric.rule.templates() == [query]);
@@ -155,6 +161,7 @@ fn check_metric(
         name: metric.name.clone(),
         rule,
         built_in: None,
+        is_implied: false,
         workloads: Vec::new(),
         source: MetricSource::default(),
         schedule,
@@ -202,14 +209,6 @@ fn check_alerts(path: &str, alerts: &crds::AlertGate, problems: &mut Problems) -
 fn check_rate(path: &str, rate: &crds::SuccessRate, problems: &mut Problems) -> RateRule {
     let field = |name: &str| format!("{path}.successRate.{name}");
     let crds::SuccessRate { minimum, good, total, duration, min_requests, max_slowdown, convention, workloads } = rate;
-    let message = "needs a query in duration if good and total are set";
-    let text = max_slowdown.as_deref().unwrap_or_default();
-    problems.require(
-        max_slowdown.is_none() || good.is_none() || duration.is_some(),
-        &field("maxSlowdown"),
-        text,
-        message,
-    );
     let max_slowdown = max_slowdown.as_ref().and_then(|text| parse(&field("maxSlowdown"), text, problems));
     problems.require(
         convention.is_none() || good.is_none(),

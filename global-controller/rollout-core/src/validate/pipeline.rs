@@ -13,8 +13,6 @@ use crate::model::{JsonSize, Pipeline, STAGES_LIMIT, Stage, Step, TemplateRefere
 const MAX_STAGES: usize = 16;
 /// The maximum number of explicit steps in a stage.
 const MAX_STEPS: usize = 32;
-/// The soak of a stage that has an analysis and no pause: two measurements at the default interval.
-const DEFAULT_SOAK_SECONDS: u32 = 60;
 
 /// Where a strategy comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,12 +73,6 @@ pub(super) fn check_pipeline(
     if let Some(analysis) = &analysis {
         for stage in stages.iter().filter(|stage| stage.analysis.is_none()) {
             check_ranges("spec.analysis", analysis, stage, problems);
-        }
-    }
-    for stage in stages.iter_mut().filter(|stage| stage.longest_pause() == 0) {
-        if stage.analysis.as_ref().or(analysis.as_ref()).is_some_and(|analysis| !analysis.timer_only) {
-            stage.soak_seconds = DEFAULT_SOAK_SECONDS;
-            stage.has_default_soak = true;
         }
     }
     (

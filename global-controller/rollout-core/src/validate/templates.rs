@@ -189,7 +189,7 @@ impl Resolver<'_> {
         analysis: &mut Analysis,
     ) -> Result<(), Box<TemplateProblem>> {
         let path = analysis_path(stage);
-        let mut is_source_used = analysis.has_queries();
+        let mut is_source_used = analysis.has_queries() || analysis.adds_default_gate;
         for crds::TemplateReference { template_name: name } in &settings.templates {
             let missing = || TemplateProblem::Missing { template: name.clone(), field: path.clone() };
             let template = self.templates.get(name).ok_or_else(missing)?;
@@ -258,7 +258,9 @@ fn parse_template(
         .map_err(|error| problems.add(path, "", &format!("cannot be parsed: {error}")))
         .ok()?;
     problems.require(!spec.analysis.contains_key("templates"), path, "templates", "must not reference other templates");
-    problems.require(!spec.analysis.contains_key("timerOnly"), path, "timerOnly", "must not be set in a template");
+    for opt_out in ["timerOnly", "defaultGate"] {
+        problems.require(!spec.analysis.contains_key(opt_out), path, opt_out, "must not be set in a template");
+    }
     Some(spec)
 }
 
@@ -273,6 +275,7 @@ fn override_schedule(template: &mut crds::Analysis, settings: &crds::Analysis) {
         on_no_data,
         max_pause,
         timer_only: _,
+        default_gate: _,
         prometheus: _,
         from: _,
         query_language: _,

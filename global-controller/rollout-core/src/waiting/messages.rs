@@ -189,6 +189,14 @@ impl WaitingOn {
                 let subject = if *is_latest_run { "Catch-up" } else { "Catch-up to the previously accepted revision" };
                 format_catch_up_held(subject, *failures, *allowed, members, *pending)
             }
+            Self::CatchUpAnalysis { members, text, verdict, .. } => {
+                let state = match verdict {
+                    None | Some(Verdict::Pass) => "is being measured",
+                    Some(Verdict::Fail) => "has failed the analysis, and is not rolled back automatically",
+                    Some(Verdict::Inconclusive | Verdict::NoData) => "cannot pass the analysis",
+                };
+                format!("Catch-up on {} {state}: {text}.", members.format_clusters())
+            }
             Self::Cordoned { members } => format!(
                 "Step blocked by a cordon on {}: no other cluster can be updated in this step.",
                 members.format_clusters()

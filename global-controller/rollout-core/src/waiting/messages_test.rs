@@ -194,6 +194,7 @@ examples! {
         revision: revision()
     };
     Soak { until: NOW, members: 200 };
+    CatchUpAnalysis { members: names(), text: EVIDENCE.into(), until: None, verdict: Some(verdict) } for verdict in VERDICTS;
     SourceMissing { source } for source in sources();
     Gate { verdict: Some(verdict), text: EVIDENCE.into(), is_hold: true } for verdict in VERDICTS;
     GateHold { hold, text: EVIDENCE.into(), has_failures: hold == HOLDS[0] } for hold in HOLDS;

@@ -160,6 +160,13 @@ impl Steps<'_> {
             WaitingOn::CatchUpHeld { .. } => {
                 self.rollout_action("To retry", "kubectl clusterrollout retry NAME --catch-up --reason REASON")
             }
+            WaitingOn::CatchUpAnalysis { members, verdict: Some(Verdict::Fail), .. } => self
+                .advise("Look for the cause on the cluster, or release a fix")
+                .show_changes(members.first.first())
+                .rollout_action("To measure it again", "kubectl clusterrollout retry NAME --catch-up --reason REASON"),
+            WaitingOn::CatchUpAnalysis { members, verdict: Some(_), .. } => self
+                .advise("Look for the cause on the cluster. The wait ends when the cluster passes or is cordoned, or with a new revision")
+                .show_changes(members.first.first()),
             WaitingOn::StageFailed { member, .. } => self
                 .advise("Check the labels of the further clusters")
                 .show_changes(member.as_ref())
@@ -253,6 +260,7 @@ impl Steps<'_> {
             | WaitingOn::Pause { .. }
             | WaitingOn::Soak { .. }
             | WaitingOn::Gate { verdict: None | Some(Verdict::Pass), .. }
+            | WaitingOn::CatchUpAnalysis { verdict: None, .. }
             | WaitingOn::Decision => self,
         }
     }

@@ -84,7 +84,10 @@ fn unrelated_alerts_are_ignored() {
         sim.fire_alert(&number.to_string(), labels, 0);
     }
     sim.run_for(50);
-    assert_eq!(sim.reason(), "done", "the alert on m3 started before its assignment");
+    assert_eq!(sim.reason(), "Soak", "the alert on m3 started before its assignment");
+    sim.resolve_alert("0");
+    sim.run_through_soak();
+    assert_eq!(sim.reason(), "done");
 }
 
 #[test]
@@ -110,6 +113,7 @@ fn rule_32_manual_mode_holds_while_the_alert_fires() {
     assert_eq!((sim.reason(), sim.applied_members().len()), ("GateFailed", 1));
     sim.resolve_alert("1");
     sim.run_for(60);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
 }
 
@@ -125,6 +129,7 @@ fn rule_27_lost_alert_holds_only_a_run_that_it_could_have_failed() {
         sim.settle();
     }
     sim.run_for(70);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done", "the alert is older than the new run");
 }
 
@@ -137,6 +142,8 @@ fn rule_27_missing_watchdog_is_no_data() {
     assert_eq!(sim.phase(), Phase::Holding);
     sim.fire_alert("w", &[("alertname", "Watchdog")], 9_999);
     sim.run_for(90);
+    sim.fire_alert("w", &[("alertname", "Watchdog")], 9_999);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
 
     let mut sim = self::fixture("{match: {severity: critical}, watchdog: {silentSeconds: 30}}");
@@ -213,6 +220,7 @@ fn alerts_and_metrics_form_one_gate() {
         lines.iter().any(|line| line.contains("Gate passed: metric success-rate passed on cluster m1")),
         "{lines:?}"
     );
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
 }
 
@@ -252,6 +260,7 @@ fn rule_29_alert_about_another_namespace_or_rollout_counts_only_if_included() {
         sim.fire_alert("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "m1"), label], 0);
         sim.fire_alert(&format!("{LOST_ALERTS_PREFIX}1"), &[("namespace", "store")], 0);
         sim.run_for(50);
+        sim.run_through_soak();
         assert_eq!(sim.reason(), reason, "{rule} {label:?}");
     }
 }

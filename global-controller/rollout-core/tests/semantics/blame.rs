@@ -421,7 +421,7 @@ fn rule_92_cluster_that_missed_its_retry_gets_the_revision_only_from_a_user() {
         assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::Succeeded, "v2 v1 v2 v2 v2 v2"));
         assert_eq!(sim.condition("Complete").status, Some(false));
         sim.apply_action(ActionKind::Retry, "v2");
-        sim.serve(10, calm);
+        sim.serve(360, calm);
         assert_all(&sim, "done", "v2");
     }
 }

@@ -67,8 +67,8 @@ fn rule_67_pause_waits_for_every_job_and_starts_each_once() {
     respond(&mut sim, &["m1"], &finished(Verdict::Pass));
     assert_eq!(calls(&mut sim, 120).len(), 1, "a finished Job is not polled again");
     assert_eq!(sim.applied_members().len(), 2);
-    respond(&mut sim, &["m2"], &finished(Verdict::Pass));
-    assert_eq!(operations(&mut sim, 60), [Cancel]);
+    respond(&mut sim, &["m2", "m3", "m4"], &finished(Verdict::Pass));
+    assert_eq!(operations(&mut sim, 60), [Cancel, Start, Cancel], "the soak has a Job of its own");
     assert_eq!((sim.reason(), sim.due_measurements().next_at), ("done", None));
 }
 
@@ -112,11 +112,12 @@ fn rule_67_inconclusive_job_holds_at_once_and_runs_again_after_a_retry() {
     let first = calls(&mut sim, 5);
     assert_eq!((sim.reason(), sim.phase()), ("GateInconclusive", Phase::Holding));
     assert_eq!(operations(&mut sim, 60), []);
-    respond(&mut sim, &["m1", "m2"], &finished(Verdict::Pass));
+    respond(&mut sim, &["m1", "m2", "m3", "m4"], &finished(Verdict::Pass));
     sim.submit_action(ActionKind::Retry);
     sim.settle();
     let second: Vec<_> = calls(&mut sim, 30).into_iter().map(|call| (call.operation, call.id == first[0].id)).collect();
-    assert_eq!(second, [(Cancel, true), (Start, false), (Cancel, false)]);
+    assert_eq!(second, [(Cancel, true), (Start, false), (Cancel, false), (Start, false)]);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
 }
 
@@ -184,7 +185,7 @@ fn rule_23_initial_delay_outlasts_a_shorter_pause() {
     let mut sim = with_job("initialDelay: 1m");
     respond(&mut sim, &["m1", "m2"], &finished(Verdict::Pass));
     assert_eq!((operations(&mut sim, 59), sim.reason()), (vec![], "Measurement"));
-    assert_eq!((operations(&mut sim, 1), sim.reason()), (vec![Start], "done"));
+    assert_eq!((operations(&mut sim, 1), sim.reason()), (vec![Start], "Soak"));
 }
 
 #[test]
@@ -196,6 +197,7 @@ fn rule_23_errors_during_the_initial_delay_do_not_count() {
         sim.run_for(30);
         sim.start_traffic(&["m1", "m2"], 100.0, later_failure_rate);
         sim.run_for(30);
+        sim.run_through_soak();
         assert_eq!(sim.phase(), phase, "{}", sim.message());
     }
 }

@@ -218,12 +218,12 @@ fn rule_23_blips_in_a_long_wait_do_not_add_up() {
 }
 
 #[test]
-fn rule_23_analysis_without_a_pause_gets_a_soak_and_no_analysis_checks_only_health() {
+fn rule_23_analysis_without_a_pause_gets_a_soak_and_a_timer_checks_only_health() {
     let mut sim = fixture("{successRate: {}}");
     sim.stub_on_updated("success-rate", &of_thousand(0.0));
     sim.run_for(30);
     sim.assert_fleet("Quarantined", "v1 v1 v1 v1");
-    sim.edit(|spec| spec.analysis = None);
+    sim.set_analysis("{timerOnly: true}");
     sim.release_image("v3");
     sim.assert_fleet("done", "v3 v3 v3 v3");
     assert!(sim.condition("Accepted").message.contains("Only health is checked"));

@@ -41,6 +41,7 @@ fn rule_26_each_workload_that_serves_requests_is_judged_separately() {
         sim.stub_metric(WEB, Some("m1"), web);
         sim.stub_metric(CACHE, Some("m1"), cache);
         sim.run_for(60);
+        sim.run_through_soak();
         assert_eq!(sim.reason(), reason);
     }
 }
@@ -153,6 +154,7 @@ fn rule_23_undecided_rate_alerts_only_if_that_lasts() {
     assert_eq!((sim.reason(), sim.alerts().len()), ("GateInconclusive", 1));
     sim.start_traffic(&ALL, 5.0, 0.0);
     sim.run_for(180);
+    sim.run_through_soak();
     sim.assert_fleet("done", "v2 v2 v2 v2");
 }
 

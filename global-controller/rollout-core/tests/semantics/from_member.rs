@@ -25,8 +25,8 @@ fn every_query_is_sent_to_every_updated_member() {
     let due = sim.due_measurements().requests;
     let queried: Vec<_> =
         due.iter().map(|measurement| (measurement.key.clone(), measurement.queries[0].target.clone())).collect();
-    let member_query = |member: &str| (key("queue", Some(member)), QueryTarget::Member(member.to_owned()));
-    assert_eq!(queried, [member_query("m1"), member_query("m2")]);
+    let on_members = |metric| ["m1", "m2"].map(|name| (key(metric, Some(name)), QueryTarget::Member(name.to_owned())));
+    assert_eq!(queried, [on_members("queue"), on_members("success-rate")].concat());
     sim.stub_metric("queue", Some("m2"), single_value(9.0));
     sim.run_for(30);
     assert_eq!(sim.phase(), Phase::RolledBack);
@@ -36,6 +36,7 @@ fn every_query_is_sent_to_every_updated_member() {
 fn member_queries_need_no_hub_prometheus_but_use_the_configured_minimum() {
     let mut sim = fixture(RATE);
     sim.run_for(60);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done", "{}", sim.message());
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.stub_on_updated("success-rate", &of_thousand(940.0));
@@ -55,6 +56,7 @@ fn rule_27_agent_that_cannot_query_holds_the_run_and_is_named() {
     assert!(sim.message().contains(expected), "{}", sim.message());
     sim.stub_metric("success-rate", Some("m2"), of_thousand(1000.0));
     sim.run_for(60);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
 }
 

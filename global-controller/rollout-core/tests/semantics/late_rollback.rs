@@ -156,7 +156,7 @@ fn rule_58_failed_series_or_alert_rolls_back_the_fleet() {
 #[test]
 fn rule_58_window_measures_through_changes_to_the_fleet_the_spec_and_the_store() {
     let assert_notices = |member: &str, case: &str, change: fn(&mut Simulation)| {
-        let mut sim = succeeded(WINDOW);
+        let mut sim = succeeded("{window: 5m}");
         change(&mut sim);
         sim.run_for(10);
         assert_eq!(sim.count_running("v3"), sim.agents.len(), "{case}");
@@ -166,11 +166,14 @@ fn rule_58_window_measures_through_changes_to_the_fleet_the_spec_and_the_store()
             // A failure in an earlier stage is only reported (rule 83).
             assert!(sim.alert(AlertKind::GateFailed).description.contains("dev1"), "{case}");
         } else {
-            assert_eq!(sim.count_running("v2"), sim.agents.len(), "{case}");
+            assert_eq!(sim.count_running("v2"), sim.agents.len(), "{case}: {}", sim.message());
         }
     };
     assert_notices("eu1", "unhealthy", |sim| sim.agents.get_mut("eu1").unwrap().never_healthy = true);
-    assert_notices("us1", "joiner", |sim| sim.join("us1"));
+    assert_notices("us1", "joiner", |sim| {
+        sim.join("us1");
+        sim.run_for(60);
+    });
     assert_notices("dev1", "observed", |sim| start_observing(sim, "v4"));
     assert_notices("dev1", "invalid spec", |sim| sim.set_stages(&[("unmatched", "")]));
     assert_notices("eu1", "store loss", |sim| drop(sim.lose_and_adopt()));
@@ -186,7 +189,7 @@ fn rule_58_stage_is_measured_with_its_own_queries_failure_limit_and_range() {
     sim.advance(5 * 3600);
     let requests = sim.due_measurements().requests;
     let queries: Vec<_> = requests.iter().map(|request| request.queries[0].text.as_str()).collect();
-    assert_eq!(queries, ["lag{c=\"dev1\"}[120s]", "good{cluster=\"eu1\"}[120s]"]);
+    assert_eq!(queries, ["lag{c=\"dev1\"}[120s]", "good{cluster=\"dev1\"}[120s]", "good{cluster=\"eu1\"}[120s]"]);
     sim.stub_metric("lag", Some("dev1"), single_value(5.0));
     sim.run_for(9);
     sim.assert_fleet("done", "v2 v2");

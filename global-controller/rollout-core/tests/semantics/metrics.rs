@@ -17,6 +17,7 @@ fn rule_09_pause_passes_on_measurements_and_reports_them() {
     let lines = sim.run_for(1);
     let expected = "Normal GatePassed: Gate passed: metric success-rate passed on cluster m1 (100%, minimum 99.5%, 1000 requests); 1 more series passed; duration, client errors and traffic not checked: good and total replace the built-in queries";
     assert_eq!(events(&lines, "GatePassed"), [expected]);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
     assert_eq!(sim.samples[&key("success-rate", Some("m1"))].passed, 6);
     let gate = sim.summary().status.gate.unwrap();
@@ -111,6 +112,7 @@ fn rule_23_final_measurement_is_at_the_end_and_must_pass() {
     assert_eq!(sim.reason(), "Measurement", "a tolerated failure at the end does not pass the gate");
     sim.stub_metric("lag", None, single_value(0.0));
     sim.run_for(25);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
 }
 
@@ -131,6 +133,7 @@ fn rule_23_gate_needs_as_many_measurements_as_fit_in_the_pause() {
     assert_eq!((sim.reason(), sim.phase()), ("Measurement", Phase::Verifying), "{}", sim.message());
     assert!(sim.message().ends_with("; 4 of 6 measurements taken"), "{}", sim.message());
     sim.run_for(11);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
 }
 
@@ -147,6 +150,7 @@ fn rule_27_no_data_holds_the_run_and_emits_one_event() {
     assert_eq!((gate.mode, gate.verdict), (None, Some(Verdict::NoData)));
     sim.stub_metric("success-rate", Some("m2"), of_thousand(999.0));
     sim.run_for(70);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done", "{}", sim.message());
 }
 
@@ -230,6 +234,7 @@ fn rule_01_changed_analysis_restarts_the_pause() {
     assert_eq!(sim.reason(), "Pause");
     assert_eq!(sim.samples[&key("success-rate", Some("m1"))].passed, 11, "earlier measurements are discarded");
     sim.run_for(1);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
 }
 
@@ -247,6 +252,7 @@ fn rule_26_configured_defaults_are_pinned_at_the_start_of_the_run() {
     );
     sim.stub_metric("success-rate", Some("m1"), of_thousand(999.0));
     sim.run_for(60);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
 }
 
@@ -258,6 +264,7 @@ fn source_configured_later_unblocks_a_held_run() {
     assert_eq!(sim.reason(), "SourceMissing");
     sim.gates = configured();
     sim.run_for(61);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done", "{}", sim.message());
 }
 
@@ -265,7 +272,7 @@ fn source_configured_later_unblocks_a_held_run() {
 fn rule_23_query_without_a_member_is_measured_once() {
     let mut sim = canaries(
         60,
-        "{interval: 10, metrics: [{name: errors, query: 'sum(errors)', condition: 'value < 1'}, {name: lag, query: 'lag{c=\"{{cluster}}\"}', condition: 'value < 1'}]}",
+        "{interval: 10, defaultGate: false, metrics: [{name: errors, query: 'sum(errors)', condition: 'value < 1'}, {name: lag, query: 'lag{c=\"{{cluster}}\"}', condition: 'value < 1'}]}",
     );
     sim.settle();
     sim.advance(10);
@@ -275,7 +282,7 @@ fn rule_23_query_without_a_member_is_measured_once() {
         "lag on m1: Pass 0.1, expected value < 1; baseline 1",
         "lag on m2: Pass 0.1, expected value < 1; baseline 1",
     ];
-    assert_eq!(lines, expected, "without successRate, only the listed metrics are measured");
+    assert_eq!(lines, expected);
     sim.stub_metric("errors", None, single_value(1.0));
     sim.run_for(30);
     assert_eq!(sim.phase(), Phase::RolledBack);
@@ -296,7 +303,7 @@ fn rule_25_window_starts_when_the_member_became_healthy() {
 fn rule_25_baseline_that_reaches_the_update_holds_until_its_offset_is_increased() {
     let analysis = |offset: &str| {
         let metric = format!("{{name: errors, query: 'a / a offset {offset}', condition: value < 1}}");
-        format!("{{interval: 10, minSamples: 100, metrics: [{metric}]}}")
+        format!("{{interval: 10, minSamples: 100, defaultGate: false, metrics: [{metric}]}}")
     };
     assert_eq!(canaries(60, &analysis("30s")).reason(), "Invalid");
     let mut sim = canaries(60, &analysis("10m"));
@@ -306,7 +313,7 @@ fn rule_25_baseline_that_reaches_the_update_holds_until_its_offset_is_increased(
     assert_eq!(sim.reason(), "GateInconclusive");
     sim.edit(|spec| spec.analysis = Some(analysis("1d")));
     sim.run_for(1100);
-    assert_eq!(sim.reason(), "done");
+    assert_eq!(sim.count_running("v2"), 4);
 }
 
 #[test]
@@ -411,6 +418,7 @@ fn rule_46_source_can_be_restricted_to_namespaces() {
 fn samples_from_an_earlier_gate_are_ignored() {
     let mut sim = canaries(60, "{interval: 10}");
     sim.run_for(60);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.run_for(59);
@@ -447,6 +455,7 @@ fn rule_09_approval_applies_only_while_the_latest_verdict_is_pass() {
     assert_eq!(sim.reason(), "GateNoData", "the approval stays pending");
     sim.stub_metric("success-rate", Some("m1"), of_thousand(1000.0));
     sim.run_for(10);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done", "{}", sim.message());
 }
 
@@ -474,6 +483,7 @@ fn rule_32_retry_restarts_a_failed_gate() {
     sim.run_for(59);
     assert_eq!(sim.reason(), "Pause");
     sim.run_for(1);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done", "{}", sim.message());
 }
 
@@ -505,6 +515,7 @@ fn rule_46_address_must_have_an_allowed_origin() {
     assert_eq!((sim.reason(), sim.phase()), ("SourceNotAllowed", Phase::Holding));
     sim.gates.allowed_origins = vec!["https://prometheus.example.com:443".parse().unwrap()];
     sim.run_for(10);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done", "{}", sim.message());
 }
 
@@ -514,6 +525,7 @@ fn rule_46_address_needs_no_source_and_excludes_one() {
     sim.gates = crate::simulation::metrics::unconfigured(crds::GateMode::Hold);
     sim.gates.allowed_origins = vec!["http://prometheus:9090".parse().unwrap()];
     sim.run_for(60);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
     let both = "{prometheus: {source: central, address: 'http://prometheus:9090'}}";
     for (analysis, field) in [

@@ -166,7 +166,7 @@ fn rule_94_joining_member_needs_the_approval_of_its_own_stage() {
 
     sim.join("prod4");
     set_live(&mut sim, "prod4", "v0");
-    sim.settle();
+    sim.run_for(100);
     sim.assert_fleet("done", "v1 v1 v1 v1 v1 v1");
 }
 

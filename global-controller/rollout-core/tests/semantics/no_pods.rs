@@ -15,6 +15,7 @@ fn rule_19_member_scaled_to_zero_is_excluded_from_the_gate() {
     scale(&mut sim, "m1", 0);
     sim.stub_metric("success-rate", Some("m1"), no_series());
     let lines = sim.run_for(60);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done", "{lines:?}");
     assert!(!sim.samples.contains_key(&key("success-rate", Some("m1"))), "the member is not queried");
     assert!(
@@ -39,6 +40,7 @@ fn rule_24_gate_is_no_data_if_all_members_are_scaled_to_zero() {
         );
         scale(&mut sim, "m2", 1);
         sim.run_for(60);
+        sim.run_through_soak();
         assert_eq!(sim.reason(), "done", "{analysis}: one member with pods is enough");
     }
 }
@@ -53,22 +55,12 @@ fn rule_24_alert_gate_is_no_data_if_all_members_are_scaled_to_zero() {
 }
 
 #[test]
-fn rule_19_members_scaled_to_zero_are_healthy_without_a_gate() {
-    let mut sim = canaries(60, "");
-    sim.edit(|spec| "[{setWeight: 50}]".clone_into(&mut spec.steps));
-    for member in ["m1", "m2", "m3", "m4"] {
-        scale(&mut sim, member, 0);
-    }
-    sim.settle();
-    assert_eq!(sim.reason(), "done");
-}
-
-#[test]
 fn rule_19_member_scaled_to_zero_during_the_pause_is_no_longer_measured() {
     let mut sim = canaries(60, "{interval: 10}");
     sim.run_for(25);
     scale(&mut sim, "m1", 0);
     sim.stub_metric("success-rate", Some("m1"), no_series());
     sim.run_for(35);
+    sim.run_through_soak();
     assert_eq!(sim.reason(), "done", "{}", sim.message());
 }

@@ -310,7 +310,7 @@ fn rule_90_bad_canary_is_rolled_back_although_its_cluster_is_fine() {
 #[test]
 fn rule_90_good_canary_passes_with_its_share_of_the_traffic() {
     let mut sim = serving();
-    sim.serve_until(600, |sim| sim.reason() != "Pause", |_| usual());
+    sim.serve_until(700, |sim| sim.reason() == "done", |_| usual());
     assert_pods(&sim, "done", "v2 v2");
 }
 

@@ -84,7 +84,7 @@ fn rule_25_member_without_the_label_does_not_catch_up_and_blocks_no_other() {
     sim.stub_preflight("m3", unreachable());
     assert_state(&mut sim, 1, "PlaceholderUnresolved", 2);
     sim.edit(|spec| spec.analysis = None);
-    assert_state(&mut sim, 1, "done", 3);
+    assert_state(&mut sim, 60, "done", 3);
 }
 
 #[test]
@@ -137,7 +137,9 @@ fn rule_26_several_series_hold_unless_the_condition_aggregates_them() {
         assert_eq!(plan(&sim, &per_pod).waiting_on.unwrap().reason.as_str(), "QueryRejected");
         sim.stub_preflight("m2", per_pod.clone());
         assert_state(&mut sim, 10, "QueryRejected", 0);
-        sim.edit(|spec| spec.analysis = Some(by_value.replace("value <", "max <")));
+        sim.edit(|spec| {
+            spec.analysis = Some(by_value.replace("value <", "max <").replace("from:", "defaultGate: false, from:"))
+        });
         assert_state(&mut sim, 30, "Pause", 2);
     }
 }
@@ -199,7 +201,7 @@ fn rule_26_unhealthy_workload_is_held_by_a_rejected_query_but_not_by_an_outage()
 
 #[test]
 fn rule_26_no_preflight_if_no_query_would_run() {
-    let mut sim = canaries(0, "");
+    let mut sim = canaries(0, "{timerOnly: true}");
     sim.stub_preflight("m1", rejected());
     assert_state(&mut sim, 0, "done", 4);
     assert!(sim.samples.is_empty());

@@ -10,6 +10,10 @@ use crate::simulation::{Simulation, events};
 /// Returns a rollout with `onNewRevision: Queue` whose run of v2 soaks in `dev`. The stage `eu` has these fields.
 fn soaking(fields: &str) -> Simulation {
     let mut sim = staged("dev1 eu1", &[("dev", "soak: 30, analysis: {interval: 10}"), ("eu", fields)]);
+    // Only dev is measured, so a run ends as soon as it has updated eu.
+    if !fields.contains("soak") {
+        sim.set_analysis("{timerOnly: true}");
+    }
     sim.edit(|spec| spec.queue = true);
     sim.gates = crate::simulation::metrics::configured();
     sim.settle();

@@ -98,9 +98,8 @@ fn rule_54_health_and_reachability_cover_earlier_stages() {
 
 #[test]
 fn rule_54_stage_analysis_replaces_that_of_the_spec() {
-    let own = "analysis: {interval: 10s, metrics: [{name: lag, query: lag, condition: value < 1}]}";
+    let own = "analysis: {interval: 10s, defaultGate: false, metrics: [{name: lag, query: lag, condition: value < 1}]}";
     let mut sim = staged("dev1 eu1", &[("dev", own)]);
-    assert_eq!(sim.rollout().unwrap().pipeline.stages[0].soak_seconds, 60);
     sim.set_stages(&[("dev", &format!("{SOAK}, {own}")), ("eu", SOAK)]);
     sim.set_analysis("{interval: 10}");
     let mut lagging = sim.clone();

@@ -14,7 +14,7 @@ const SERVICE: &str = "args: [{name: service, value: shop}]";
 const ERRORS: &str = "name: errors, query: errors, condition: value < 1";
 
 impl Simulation {
-    fn apply_template(&mut self, name: &str, fields: &str) {
+    pub fn apply_template(&mut self, name: &str, fields: &str) {
         let spec: serde_json::Value = crds::yaml::from_str(&format!("{{{fields}}}")).unwrap();
         let generation = self.templates.get(name).map_or(1, |template| template.generation + 1);
         let template = AnalysisTemplate::new(name.to_owned(), generation, &spec.to_string());
@@ -33,9 +33,10 @@ fn gate(sim: &Simulation) -> &Gate {
     sim.state.run().unwrap().gating.gate.as_ref().unwrap()
 }
 
-/// Returns the only query of the current gate, without quotes.
+/// Returns the only custom query of the current gate, without quotes.
 fn query(sim: &Simulation) -> String {
-    let [metric] = gate(sim).metrics.as_slice() else { panic!("{:?}", gate(sim)) };
+    let listed: Vec<_> = gate(sim).metrics.iter().filter(|metric| !metric.is_implied).collect();
+    let [metric] = listed.as_slice() else { panic!("{listed:?}") };
     let Rule::Values { query, .. } = &metric.rule else { panic!("{metric:?}") };
     query.as_str().replace('"', "")
 }
@@ -143,7 +144,7 @@ fn rule_70_problem_in_any_stage_holds_before_any_change() {
         assert!(sim.message().contains(detail), "{}", sim.message());
     }
     sim.apply_slo("old");
-    sim.run_for(40);
+    sim.run_for(100);
     sim.assert_fleet("done", "v2 v2");
 }
 
@@ -156,7 +157,7 @@ fn rule_70_run_and_its_rollback_window_keep_the_pinned_templates() {
     assert_eq!(sim.summary().status.analysis_templates, [pinned]);
     sim.templates.clear();
     sim.edit(|spec| spec.rollback = Some("{window: 1h}".to_owned()));
-    sim.run_for(70);
+    sim.run_for(130);
     sim.assert_fleet("done", "v2 v2 v2 v2");
     assert_eq!((query(&sim).as_str(), sim.condition("Ready").status), ("old{s=shop}", Some(true)));
     sim.stub_metric("slo.errors", None, single_value(1.0));
@@ -173,7 +174,7 @@ fn rule_70_queued_revision_pins_its_templates_when_it_starts() {
     sim.edit(|spec| spec.queue = true);
     sim.templates.clear();
     sim.release_image("v3");
-    sim.run_for(60);
+    sim.run_for(120);
     sim.assert_fleet("TemplateMissing", "v2 v2 v2 v2");
     sim.apply_slo("new");
     sim.run_for(1);
@@ -190,7 +191,7 @@ fn rule_70_unresolvable_edit_holds_the_run_and_keeps_its_gate() {
     sim.assert_fleet("TemplateInvalid", "v2 v2 v1 v1");
     let mut corrected = sim.clone();
     corrected.set_analysis(&format!("{{{SLO}, {SERVICE}}}"));
-    corrected.run_for(10);
+    corrected.run_for(70);
     assert_eq!((corrected.reason(), query(&corrected).as_str()), ("done", "old{s=shop}"));
     sim.stub_metric("slo.errors", None, single_value(1.0));
     sim.run_for(20);

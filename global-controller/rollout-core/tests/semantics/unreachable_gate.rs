@@ -109,6 +109,7 @@ fn rule_37_cluster_that_is_down_neither_rejects_nor_blocks_a_good_release() {
                 sim.set_reachability("m1", Reachability::Reachable);
                 sim.run_for(600);
             }
+            sim.run_through_soak();
             assert_eq!((sim.phase(), sim.count_running("v2")), (Phase::Succeeded, 4), "{analysis}: {}", sim.message());
         }
     }
@@ -128,7 +129,7 @@ fn rule_37_unreachable_members_pass_no_gate() {
 
 #[test]
 fn rule_37_only_metrics_that_need_no_agent_and_survive_an_outage_are_measured() {
-    let throughput = ERRORS.replace("value < 1", "value > 0");
+    let throughput = ERRORS.replace("value < 1", "value > 0").replace("metrics:", "defaultGate: false, metrics:");
     for (analysis, count) in [("", 2), ("{from: Member}", 0), (&throughput, 0)] {
         let mut sim = measured(analysis);
         set_all(&mut sim, &ALL, Reachability::Unreachable);
@@ -141,7 +142,7 @@ fn rule_37_only_metrics_that_need_no_agent_and_survive_an_outage_are_measured() 
 fn rule_37_and_58_rollback_window_measures_unreachable_members() {
     let mut sim = canaries(60, "");
     sim.edit(|spec| spec.rollback = Some("{window: 1h}".to_owned()));
-    sim.run_for(90);
+    sim.run_for(150);
     assert_eq!(sim.phase(), Phase::Succeeded);
     set_all(&mut sim, &ALL, Reachability::Unreachable);
     sim.stub_on_updated("success-rate", &of_thousand(500.0));
@@ -174,6 +175,8 @@ fn rule_23_and_27_late_rounds_only_delay_the_verdict() {
             assert_ne!(sim.phase(), Phase::Succeeded, "the pause needs all of its measurements");
             run_slow_round(&mut sim, seconds);
         }
+        sim.start_traffic(&["m3", "m4"], 100.0, failure_rate);
+        sim.run_through_soak();
         assert_eq!(sim.phase(), phase, "{}", sim.message());
     }
 }

@@ -161,7 +161,13 @@ impl Simulation {
             .filter(|(key, _)| !key.metric.ends_with("(unreachable)") && !key.metric.contains("(unchanged-"))
             .filter(|(key, _)| !key.metric.starts_with("_data:"))
             .collect();
-        assert!(!samples.is_empty(), "advanced without any measurement");
+        // Rule 96: an implied metric may lack data, if the status will say so.
+        let has_gaps = after.stages.iter().any(|stage| !stage.gaps.notes.is_empty());
+        let is_implied = |key: &SampleKey| {
+            gate_spec.metrics.iter().any(|metric| metric.is_implied && key.metric.starts_with(&metric.name))
+        };
+        let may_be_empty = has_gaps && gate_spec.metrics.iter().all(|metric| metric.is_implied);
+        assert!(!samples.is_empty() || may_be_empty, "advanced without any measurement");
         let is_rate = |key: &SampleKey| key.member.is_some() && key.metric.contains("success-rate");
         let rates = || samples.iter().filter(|(key, _)| is_rate(key));
         let passing = rates().filter(|(_, sample)| sample.verdict == crds::Verdict::Pass && sample.at >= ends_at);
@@ -193,7 +199,9 @@ impl Simulation {
                 && (was_postponed || is_spike || (is_rate(key) && has_history(sample, "passedPause")));
             let facts = key.member.as_ref().and_then(|member| self.members.get(member));
             let is_drained = sample.verdict == crds::Verdict::NoData && facts.is_some_and(|facts| facts.cordoned);
-            assert!(passed || is_waived || is_excused || is_drained, "advanced although {key} is {sample:?}");
+            let is_passed_over = sample.verdict == crds::Verdict::NoData && is_implied(key) && has_gaps;
+            let is_exempt = is_waived || is_excused || is_drained || is_passed_over;
+            assert!(passed || is_exempt, "advanced although {key} is {sample:?}");
         }
     }
 

@@ -18,6 +18,8 @@ pub fn unconfigured(mode: GateMode) -> GateSettings {
                 query("good{cluster=\"{{cluster}}\"}[{{window}}]"),
                 query("total{cluster=\"{{cluster}}\"}[{{window}}]"),
             )),
+            // These tests stub each series by name. Those with a `Service` use the built-in queries.
+            keeps_built_in: false,
             ..DefaultRate::default()
         },
         ..GateSettings::default()
@@ -29,8 +31,8 @@ pub fn configured() -> GateSettings {
     GateSettings { sources: vec!["central".to_owned(), "other".to_owned()], ..unconfigured(GateMode::Hold) }
 }
 
-/// Returns a simulation of m1 to m4 with two canaries and a pause of `pause` seconds. Concurrency is unlimited, there
-/// is no soak, and sources are configured. An empty `analysis` omits the field.
+/// Returns a simulation of m1 to m4 with two canaries and a pause of `pause` seconds. Concurrency is unlimited, the
+/// soak is the shortest possible, and sources are configured. An empty `analysis` omits the field.
 pub fn canaries(pause: u32, analysis: &str) -> Simulation {
     let mut sim = Simulation::with_targets(&["m1", "m2", "m3", "m4"], &format!("[{{setWeight: 50, pause: {pause}}}]"));
     sim.edit(|spec| {
@@ -186,7 +188,12 @@ impl Simulation {
 
     fn take_samples(&self, measurement: &MeasurementRequest) -> Option<(SampleKey, Sample)> {
         if let Some(service) = &self.service {
-            let evaluate = |query: &rollout_core::Query| service.evaluate(&query.text, measurement.at, self.now);
+            let evaluate = |query: &rollout_core::Query| match &query.check {
+                // A user's own checks and metrics see nothing wrong.
+                Some(_) => Some(QueryResult::Finished(crds::Verdict::Pass, "passed".to_owned())),
+                None if query.text.starts_with("own_") => Some(QueryResult::Values(vec![0.1])),
+                None => service.evaluate(&query.text, measurement.at, self.now),
+            };
             let results: Option<Vec<_>> = measurement.queries.iter().map(evaluate).collect();
             let (key, sample) =
                 measurement.record_results(&self.samples, &results.expect("the queries are built in"))?;
@@ -216,6 +223,13 @@ impl Simulation {
         // A stub can include the result of a query that only some measurements send.
         results.truncate(measurement.queries.len());
         measurement.record_results(&self.samples, &results)
+    }
+
+    /// Runs to the end of the soak in progress, if there is one.
+    pub fn run_through_soak(&mut self) {
+        if self.reason() == "Soak" {
+            self.run_for(self.state.run().expect("a soak has a run").stage_spec().soak_seconds.into());
+        }
     }
 
     /// Advances time second by second, measuring and deciding whenever due.

@@ -6,7 +6,7 @@ use crate::analysis::describe::describe_traffic;
 use crate::analysis::request::{MeasurementRequest, QueryRole};
 use crate::analysis::series::PodScope;
 use crate::common::TimeDelta;
-use crate::gate::baseline::{COLLAPSE_PERIOD, Responses, SIGNIFICANT_REQUESTS, TrafficFinding};
+use crate::gate::baseline::{COLLAPSE_PERIOD, Responses, SIGNIFICANT_REQUESTS, Strictness, TrafficFinding};
 use crate::gate::finding::Finding;
 use crate::gate::{Measurement, Metric, Requests, SeriesHistory};
 
@@ -71,8 +71,14 @@ impl MeasurementRequest {
         // If the baseline is from noon and the update at night, a drop did not come with the update.
         history.traffic.has_served |= self.context.is_baseline_stale;
         let new_seconds = seconds.min(f64::from(metric.schedule.interval_seconds));
-        let is_strict = !self.context.has_passed && !self.context.is_baseline_stale;
-        history.traffic.observe(responses, new_seconds, baseline, self.context.pods, is_strict);
+        let strictness = if self.context.has_passed || self.context.is_baseline_stale {
+            Strictness::Lenient
+        } else if self.context.is_unchanged {
+            Strictness::Unchanged
+        } else {
+            Strictness::Updated
+        };
+        history.traffic.observe(responses, new_seconds, baseline, self.context.pods, strictness);
         // A few long-lived connections may be all that a quiet service has. Client errors still count.
         if self.context.is_quiet && self.context.scope == PodScope::Canary && client_errors <= successful {
             history.traffic.finding = TrafficFinding::Usual;

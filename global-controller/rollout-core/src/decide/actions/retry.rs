@@ -53,7 +53,7 @@ fn apply_effect(draft: &mut Draft<'_>, revision: &Revision, effect: RetryEffect)
         }
         RetryEffect::RestartWindow(id) => {
             draft.update_run(id, |run, _| run.gating.measured_since = now);
-            "The measurements of the rollback window restart.".to_owned()
+            "The measurements of the accepted revision restart.".to_owned()
         }
         RetryEffect::RetryRun { id, description } => {
             draft.update_run(id, |run, _| run.retry_requested_at = Some(now));
@@ -152,6 +152,7 @@ fn forget_failures(draft: &mut Draft<'_>, id: RunId) {
         let Some(record) = draft.record_mut(&name) else { continue };
         record.failed_in = None;
         record.attempt = Attempt::First;
+        record.catch_up = None;
         record.stage = None;
     }
     draft.update_run(id, |run, state| {

@@ -183,6 +183,7 @@ mod tests {
             name: "errors".to_owned(),
             rule,
             built_in: None,
+            is_implied: false,
             workloads: Vec::new(),
             source: crate::MetricSource::default(),
             schedule: crate::AnalysisSchedule::default(),

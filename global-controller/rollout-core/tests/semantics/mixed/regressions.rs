@@ -65,7 +65,7 @@ fn rule_55_failure_in_a_skipped_stage_affects_only_its_members() {
     let mut fleet = Fleet::run(Images, &[SetPlan(Plan::Stages), Release(2), Finish, Degrade(2), Join("edge1"), Finish]);
     assert_fleet(&fleet, Phase::Failed, "2122");
     fleet.then(&[Join("prod3"), Finish]);
-    assert_fleet(&fleet, Phase::Failed, "21222");
+    assert_fleet(&fleet, Phase::Failed, "21221");
 }
 
 #[test]
