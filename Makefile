@@ -22,7 +22,7 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-e2e test-long test-real test-others test-release verify fix docs screenshots recording release publish bases fuzz deny \
+.PHONY: help demo test test-e2e test-long test-real test-others test-release verify fix docs screenshots recording release publish bases fixture fuzz deny \
 	bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-scale bench-agent
 
 help: ## List the targets
@@ -101,6 +101,10 @@ publish: ## Build a release, push its images and charts to REGISTRY=HOST/PATH, a
 bases: ## Regenerate the Kustomize bases deploy/hub and deploy/member, and the generated files in the charts
 	$(CARGO) build --locked --workspace --bin bases
 	$(TARGET)/debug/bases
+
+fixture: ## Record what the binaries of COMMIT store, as the fixture of the new stored format FORMAT (10 minutes once built)
+	$(CARGO) build --locked --workspace --bin fixture --bin playground
+	$(TARGET)/debug/fixture $(FORMAT) $(COMMIT)
 
 fuzz: ## Fuzz the parsers of untrusted input and CEL evaluation (SECONDS per target, default 60)
 	scripts/fuzz $(or $(SECONDS),60)s $(ARGS)

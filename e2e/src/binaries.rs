@@ -34,6 +34,15 @@ impl ProductBinaries {
         static BUILT: OnceCell<ProductBinaries> = OnceCell::const_new();
         BUILT.get_or_try_init(|| build(logs, progress)).await.cloned()
     }
+
+    /// Returns the paths of prebuilt binaries in a directory.
+    pub(crate) fn in_dir(dir: &Path) -> Self {
+        Self {
+            controller: dir.join("global-controller"),
+            agent: dir.join("cluster-agent"),
+            plugin: dir.join("kubectl-clusterrollout"),
+        }
+    }
 }
 
 /// Builds the binaries with the current executable's profile. If nothing changed, cargo only reports their paths.
@@ -43,12 +52,7 @@ impl ProductBinaries {
 async fn build(logs: &Path, progress: &Progress) -> Result<ProductBinaries> {
     if let Some(dir) = std::env::var_os(PREBUILT_DIR_ENV).map(PathBuf::from) {
         progress.line(format!("Using {DESCRIPTION} from {}", dir.display()));
-        let binary = |name| dir.join(name);
-        return Ok(ProductBinaries {
-            controller: binary("global-controller"),
-            agent: binary("cluster-agent"),
-            plugin: binary("kubectl-clusterrollout"),
-        });
+        return Ok(ProductBinaries::in_dir(&dir));
     }
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let launch = Launch::new(cargo)

@@ -67,6 +67,7 @@ pub struct ControlPlane {
     kubectl: PathBuf,
     helm: PathBuf,
     server: Server,
+    etcd_url: String,
     parts: Vec<Arc<Part>>,
     client: OnceCell<Client>,
     pod_network: Port,
@@ -109,6 +110,7 @@ impl ControlPlane {
             parts: parts(assets, spec, &port_numbers, &server, &kubeconfig),
             kubeconfig,
             server,
+            etcd_url: format!("http://127.0.0.1:{}", etcd_port.number()),
             client: OnceCell::new(),
             pod_network,
             _ports: vec![etcd_port, etcd_peer_port, apiserver_port],
@@ -157,6 +159,11 @@ impl ControlPlane {
     /// Returns the API server's URL and CA certificate.
     pub fn server(&self) -> &Server {
         &self.server
+    }
+
+    /// Returns the client URL of the cluster's etcd.
+    pub(crate) fn etcd_url(&self) -> &str {
+        &self.etcd_url
     }
 
     /// Returns the address at which a test can respond to the plain HTTP requests that the API server proxies to pods.

@@ -33,6 +33,7 @@ use futures::stream::{self, StreamExt as _};
 use kube::Client;
 use tokio::task::JoinHandle;
 
+pub use metrics::StandaloneMetrics;
 pub use options::Options;
 pub use socket::{Action, send_action};
 pub use state::PlaygroundState;
@@ -371,6 +372,9 @@ async fn obtain_binaries(
     dir: &PlaygroundDir,
     progress: &Progress,
 ) -> Result<(ProductBinaries, Assets)> {
+    if let Some(commit) = &options.commit {
+        return Ok((commit.binaries.clone(), Assets::ensure(&options.tools(), progress).await?));
+    }
     let search = ToolSearch::start(&options.tools())?;
     let task_count = 1 + search.task_count();
     let (logs, build_progress) = (dir.logs(), progress.for_task(1, task_count));
@@ -458,7 +462,7 @@ impl Fleet {
             members: members.collect::<Result<_>>()?,
             remote_agents: remote_agents::slots(&hub, options, &logs),
             local_remote_agent: options.kubeconfig_dir.then(local_remote_agent).transpose()?,
-            metrics: options.prometheus.then(|| Metrics::prepare(assets, &dir)).transpose()?,
+            metrics: options.prometheus.then(|| Metrics::prepare(assets, dir.path(), &logs)).transpose()?,
             registry: Registry::prepare(assets, &dir.path().join("registry"), &logs)?,
             state_lock: tokio::sync::Mutex::new(()),
             dir,

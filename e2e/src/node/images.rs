@@ -32,6 +32,12 @@ pub(super) async fn prepare(binaries: &ProductBinaries) -> Result<Images> {
     Ok(images)
 }
 
+/// Returns the images of other binaries, such as those of an earlier commit, with the given tag.
+pub async fn with_tag(binaries: &ProductBinaries, tag: &str) -> Result<Images> {
+    let retag = |(name, dir): (String, PathBuf)| Some((format!("{}:{tag}", name.rsplit_once(':')?.0), dir));
+    Ok(prepare(binaries).await?.into_iter().filter_map(retag).collect())
+}
+
 /// Returns the directory of an unpacked image. It is cached next to the binary and recreated when its source changes.
 fn ensure_unpacked(name: &str, binary: &Path) -> Result<PathBuf> {
     let file_name = format!("{name}-{TAG}-linux-{}.tar", Architecture::HOST.name());

@@ -43,8 +43,13 @@ pub async fn render(assets: &Assets, chart: &str, values: &[&str]) -> Result<Vec
 
 /// Runs `helm template` on a ClusterRollout chart and returns its output.
 pub async fn template(assets: &Assets, chart: &str, values: &[&str]) -> Result<String> {
+    template_from(&repository().join("deploy"), assets, chart, values).await
+}
+
+/// Like [`template`], for a chart in another `deploy` directory.
+pub(super) async fn template_from(deploy: &Path, assets: &Assets, chart: &str, values: &[&str]) -> Result<String> {
     let mut command = Command::new(assets.path(Tool::Helm));
-    command.args(["template", chart]).arg(repository().join("deploy/charts").join(chart));
+    command.args(["template", chart]).arg(deploy.join("charts").join(chart));
     command.args(["--namespace", NAMESPACE]).args(values).kill_on_drop(true);
     let output = tokio::time::timeout(HELM_DEADLINE, command.output()).await.context("helm timed out after 1m")?;
     let output = output.context("failed to run helm")?;

@@ -99,7 +99,11 @@ impl Manifests<'_> {
         let set_flags =
             values.as_object().into_iter().flatten().map(|(key, value)| format!("--set-json={key}={value}"));
         let arguments: Vec<String> = set_flags.chain(["--no-hooks".to_owned()]).collect();
-        charts::template(self.assets, chart, &arguments.iter().map(String::as_str).collect::<Vec<_>>()).await
+        let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+        match &self.options.commit {
+            Some(commit) => charts::template_from(&commit.deploy, self.assets, chart, &arguments).await,
+            None => charts::template(self.assets, chart, &arguments).await,
+        }
     }
 
     fn common_values(&self) -> Value {

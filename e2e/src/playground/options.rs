@@ -8,6 +8,7 @@ use crds::is_dns_label;
 use serde_json::json;
 
 use crate::assets::Tool;
+use crate::commit_build::CommitBuild;
 use crate::node::Isolation;
 
 /// The components of a playground and their settings.
@@ -73,6 +74,8 @@ pub struct Options {
     pub controller_memory_limit: Option<String>,
     /// Endpoints of an etcd that replaces the embedded store.
     pub etcd_endpoints: Vec<String>,
+    /// An earlier commit whose binaries and charts replace those of this checkout.
+    pub commit: Option<CommitBuild>,
 }
 
 impl Options {
@@ -108,6 +111,7 @@ impl Options {
             login: false,
             controller_memory_limit: None,
             etcd_endpoints: Vec::new(),
+            commit: None,
         }
     }
 
