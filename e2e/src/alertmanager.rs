@@ -91,8 +91,12 @@ impl Alertmanager {
 
     /// Writes the receivers to the configuration file. Takes effect on the next start.
     pub fn set_receivers(&self, receivers: &Receivers<'_>) -> Result<()> {
-        let text = crds::yaml::to_string(&build_config(receivers));
-        let text = text.context("failed to write Alertmanager's configuration")?;
+        self.set_config(&build_config(receivers))
+    }
+
+    /// Replaces the configuration file. Takes effect on the next start.
+    pub fn set_config(&self, config: &serde_json::Value) -> Result<()> {
+        let text = crds::yaml::to_string(config).context("failed to write Alertmanager's configuration")?;
         disk::write(&self.config_file, text)
     }
 

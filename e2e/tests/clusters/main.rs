@@ -16,6 +16,7 @@ mod agent_permissions;
 mod agent_policies;
 mod agentless_scale;
 mod alert_gates;
+mod alert_routes;
 mod alerts;
 mod api_validation;
 mod artifacts;

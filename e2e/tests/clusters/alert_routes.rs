@@ -1,0 +1,126 @@
+//! The guide's Alertmanager routes, added to a user's own configuration on a real Alertmanager.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::routing::post;
+use axum::{Json, Router};
+use e2e::alertmanager::{Alertmanager, AlertmanagerSetup};
+use e2e::assets::{Assets, Tool};
+use e2e::harness::TestDir;
+use e2e::progress::Progress;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+
+use crate::common::eventually;
+
+const ROLLOUTS: &str = "rollouts";
+
+/// An Alertmanager whose receivers all record what they get.
+struct Routing {
+    alertmanager: Alertmanager,
+    /// Each delivered alert, as `RECEIVER ALERTNAME`.
+    deliveries: Arc<Mutex<BTreeSet<String>>>,
+    _dir: TestDir,
+}
+
+impl Routing {
+    async fn start(route: &Value) -> Self {
+        let deliveries = Arc::<Mutex<BTreeSet<String>>>::default();
+        let recorded = Arc::clone(&deliveries);
+        let record = move |Json(notification): Json<Value>| async move {
+            let receiver = notification["receiver"].as_str().unwrap();
+            for alert in notification["alerts"].as_array().unwrap() {
+                recorded.lock().insert(format!("{receiver} {}", alert["labels"]["alertname"].as_str().unwrap()));
+            }
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        tokio::spawn(async move { axum::serve(listener, Router::new().route("/", post(record))).await });
+
+        let dir = TestDir::new("alert-routes").unwrap();
+        let assets = Assets::ensure(&[Tool::Alertmanager], &Progress::stderr()).await.unwrap();
+        let setup = AlertmanagerSetup { name: "alertmanager", dir: dir.path(), logs: dir.path() };
+        let alertmanager = Alertmanager::prepare(&assets, &setup).unwrap();
+        let receivers = ["pager", "dead-mans-switch", "database", "audit", ROLLOUTS]
+            .map(|name| json!({"name": name, "webhook_configs": [{"url": url}]}));
+        alertmanager.set_config(&json!({"route": route, "receivers": receivers})).unwrap();
+        alertmanager.part().start().await.unwrap();
+        Self { alertmanager, deliveries, _dir: dir }
+    }
+
+    /// Fires alerts with these labels, and waits until exactly `expected` has been delivered since the start.
+    async fn assert_delivers(&self, labels: &[Value], expected: &[&str]) {
+        self.alertmanager.post(&labels.iter().map(|labels| json!({"labels": labels})).collect()).await.unwrap();
+        let expected: BTreeSet<String> = expected.iter().map(ToString::to_string).collect();
+        eventually(&format!("the deliveries to be {expected:?}"), || async {
+            let delivered = self.deliveries.lock().clone();
+            Ok(if delivered == expected { Ok(()) } else { Err(format!("{delivered:?}")) })
+        })
+        .await;
+    }
+}
+
+/// Returns the root route after the changes that the guide describes.
+fn follow_guide(root: &Value) -> Value {
+    let guide = std::fs::read_to_string(e2e::repository().join("docs/guides/metric-analysis.md")).unwrap();
+    let block = guide.split("```yaml\n").find(|block| block.starts_with("route:")).unwrap();
+    let mut config: Value = crds::yaml::from_str(block.split_once("```").unwrap().0).unwrap();
+    assert_eq!(config["receivers"][0]["name"], ROLLOUTS);
+    let mut routes = config["route"]["routes"].take();
+    routes.as_array_mut().unwrap().last_mut().unwrap()["routes"] = root["routes"].clone();
+    let mut root = root.clone();
+    root["routes"] = routes;
+    root
+}
+
+/// Asserts that the receivers of the user's `routes` get the same alerts with and without the guide's routes.
+async fn assert_guide_only_adds(routes: Value, expected: &[&str]) {
+    let root = json!({"receiver": "pager", "group_wait": "1s", "group_interval": "1h", "routes": routes});
+    let alerts = [
+        json!({"alertname": "Watchdog", "severity": "none"}),
+        json!({"alertname": "Errors", "severity": "critical"}),
+        json!({"alertname": "Latency", "severity": "warning"}),
+        json!({"alertname": "DiskFull", "severity": "critical", "team": "database"}),
+        json!({"alertname": "Login", "severity": "critical", "team": "audit"}),
+        json!({"alertname": "RolloutGateFailed", "severity": "critical"}),
+    ];
+    let before = Routing::start(&root).await;
+    before.assert_delivers(&alerts, expected).await;
+    before.alertmanager.part().stop().await;
+
+    let after = Routing::start(&follow_guide(&root)).await;
+    let mut expected = expected.to_vec();
+    expected.extend(["rollouts Watchdog", "rollouts Errors", "rollouts DiskFull", "rollouts Login"]);
+    after.assert_delivers(&alerts, &expected).await;
+    // The pager gets this one after the group interval, but a gate cannot wait for that.
+    expected.push("rollouts Later");
+    after.assert_delivers(&[json!({"alertname": "Later", "severity": "critical"})], &expected).await;
+    after.alertmanager.part().stop().await;
+}
+
+#[tokio::test]
+async fn guide_takes_no_alert_from_the_default_receiver() {
+    let expected =
+        ["pager Watchdog", "pager Errors", "pager Latency", "pager DiskFull", "pager Login", "pager RolloutGateFailed"];
+    assert_guide_only_adds(json!([]), &expected).await;
+}
+
+#[tokio::test]
+async fn guide_takes_no_alert_from_existing_routes() {
+    let routes = json!([
+        {"matchers": ["alertname=Watchdog"], "receiver": "dead-mans-switch"},
+        {"matchers": ["team=database"], "receiver": "database"},
+        {"matchers": ["team=audit"], "receiver": "audit", "continue": true},
+    ]);
+    let expected = [
+        "dead-mans-switch Watchdog",
+        "database DiskFull",
+        "audit Login",
+        "pager Errors",
+        "pager Latency",
+        "pager RolloutGateFailed",
+    ];
+    assert_guide_only_adds(routes, &expected).await;
+}
