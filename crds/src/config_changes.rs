@@ -19,7 +19,7 @@ pub struct ConfigChanges(BTreeMap<(String, String), BTreeSet<String>>);
 pub enum ConfigEffect {
     /// The pods restart for the ConfigMap with this name.
     Restart(String),
-    /// The pods keep running. The text names the ConfigMap, the workload, the reason and the fix.
+    /// The pods would keep running, which holds the update. The text names the ConfigMap, the workload, the reason and the fix.
     Untested(String),
 }
 
@@ -52,11 +52,13 @@ impl ConfigChanges {
         }
         // A new reference changes the pod template anyway, as with the hashed names of Kustomize.
         let config_map = self.find_changed(old).and(self.find_changed(new))?;
+        // If v2 opted in along with its change, a revert to v1 must restart the pods too.
+        let has_opted_in = setting == "true" || old["metadata"]["annotations"][RESTART_ANNOTATION] == "true";
         match check_restart(old, new) {
-            Err(obstacle) if setting != "true" => {
+            Err(obstacle) if !has_opted_in => {
                 let [namespace, name] = ["namespace", "name"].map(|field| text(&new["metadata"][field]));
                 Some(ConfigEffect::Untested(format!(
-                    "the change to ConfigMap {namespace}/{config_map} is untested: {} {namespace}/{name} is not restarted, because {obstacle}. To restart it with such changes, annotate it with {RESTART_ANNOTATION}: \"true\"",
+                    "the change to ConfigMap {namespace}/{config_map} is untested: {} {namespace}/{name} is not restarted, because {obstacle}; annotate it with {RESTART_ANNOTATION}: \"true\" to restart it, or \"false\" not to",
                     text(&new["kind"])
                 )))
             }
@@ -134,10 +136,14 @@ mod tests {
     }
 
     fn effect(workload: &Value) -> &'static str {
+        effect_between(workload, workload)
+    }
+
+    fn effect_between(before: &Value, after: &Value) -> &'static str {
         let mut changes = ConfigChanges::default();
         let new = yaml("{metadata: {namespace: shop, name: app}, data: {host: new, same: a, empty: null}}");
         changes.add(&yaml("data: {host: old, same: a, empty: '', gone: a}"), &new);
-        match changes.effect_on(workload, workload) {
+        match changes.effect_on(before, after) {
             Some(ConfigEffect::Restart(_)) => "restart",
             Some(ConfigEffect::Untested(_)) => "untested",
             None => "none",
@@ -180,6 +186,16 @@ mod tests {
                 workload["metadata"]["annotations"][RESTART_ANNOTATION] = setting.into();
                 assert_eq!(effect(&workload), expected, "{kind} {spec}");
             }
+        }
+    }
+
+    #[test]
+    fn rule_84_revision_that_removes_the_annotation_leaves_no_change_unread() {
+        let plain = workload("Deployment", "strategy: {type: Recreate}", ENV_FROM);
+        for (setting, expected) in [("true", "restart"), ("false", "untested")] {
+            let mut annotated = plain.clone();
+            annotated["metadata"]["annotations"][RESTART_ANNOTATION] = setting.into();
+            assert_eq!(effect_between(&annotated, &plain), expected);
         }
     }
 }

@@ -55,8 +55,8 @@ pub(super) struct DryRunResults {
     pub(super) replacements: Vec<ObjectRef>,
     /// Messages about field ownership conflicts.
     conflicts: Vec<String>,
-    /// Messages about objects that the API server rejected.
-    rejected: Vec<String>,
+    /// Messages about objects that the API server or the agent rejected.
+    pub(super) rejected: Vec<String>,
 }
 
 impl DryRunResults {

@@ -62,7 +62,7 @@ impl Applier {
         let result = match self.dry_run_all(&ctx).await {
             Ok(dry_runs) => {
                 ctx.dry_runs = dry_runs;
-                ctx.forget_restarting_workloads();
+                ctx.check_untested_config();
                 self.run_next_step(&mut ctx, must_save).await
             }
             Err(error) => Err(error.into()),

@@ -36,6 +36,8 @@ fn rule_84_only_a_changed_config_map_restarts_pods() {
         let cases = vec![
             change_restarts_in_waves(playground).boxed_local(),
             strategy_and_annotation_decide_the_restart(playground).boxed_local(),
+            annotation_ends_the_hold(playground, "true").boxed_local(),
+            annotation_ends_the_hold(playground, "false").boxed_local(),
         ];
         run_cases(playground, cases).await;
     });
@@ -102,16 +104,23 @@ async fn drift_and_unrelated_revision_restart_nothing(playground: &Playground, n
     assert_eq!(snapshots(playground, name).await, before, "an unrelated revision restarts nothing");
 }
 
+/// Returns an [`application`] with the strategy `Recreate`, and with the annotation if `restart` is not empty.
+fn recreated_application(name: &str, color: &str, restart: &str) -> [Value; 2] {
+    let mut objects = application(name, color);
+    objects[1]["spec"]["strategy"] = json!({"type": "Recreate"});
+    if !restart.is_empty() {
+        objects[1]["metadata"]["annotations"] = json!({RESTART_ANNOTATION: restart});
+    }
+    objects
+}
+
 /// Returns a Deployment that opts out, and two with the strategy `Recreate`, of which one opts in.
 fn mixed_applications(color: &str, recreated_tag: &str) -> Vec<Value> {
     let mut opted_out = application("config-opt-out", color);
     opted_out[1]["metadata"]["annotations"] = json!({RESTART_ANNOTATION: "false"});
-    let mut opted_in = application("config-opt-in", color);
-    opted_in[1]["metadata"]["annotations"] = json!({RESTART_ANNOTATION: "true"});
-    opted_in[1]["spec"]["strategy"] = json!({"type": "Recreate"});
     let mut recreated = [config_map("config-recreate", color), deployment("config-recreate", recreated_tag)];
     recreated[1]["spec"]["strategy"] = json!({"type": "Recreate"});
-    [opted_out, opted_in, recreated].concat()
+    [opted_out, recreated_application("config-opt-in", color, "true"), recreated].concat()
 }
 
 async fn strategy_and_annotation_decide_the_restart(playground: &Playground) {
@@ -124,23 +133,25 @@ async fn strategy_and_annotation_decide_the_restart(playground: &Playground) {
     let blue = rollout(name, &mixed_applications("blue", "never-ready-1"), ALL_AT_ONCE);
     let untested = "is untested: Deployment shop/config-recreate";
     let planned = plan(playground, &blue, &[]).await;
-    assert_contains_all(&planned, &[untested]);
+    assert_contains_all(&planned, &["the run would hold", untested]);
     assert_eq!(planned.matches("is untested").count(), 1, "{planned}");
     let diff = playground.plugin().run_with_input(&["diff", "-f", "-"], &blue).await.unwrap();
     assert_eq!(diff.code, Some(1), "{diff:?}");
     for text in [diff.stdout, plan(playground, &blue, &["--diff"]).await] {
-        assert_contains_all(&text, &["restarted, because ConfigMap config-opt-in", untested]);
+        assert_contains_all(&text, &["restarted, because ConfigMap config-opt-in", "held, because", untested]);
         assert_eq!(text.matches("restarted, because ConfigMap").count(), 1, "{text}");
     }
 
     apply(playground, &blue).await;
-    let status = wait_for_run(playground, name, 2, Phase::Succeeded).await;
-    let states: Vec<&str> = status.clusters.iter().map(|cluster| cluster.state.as_str()).collect();
-    assert_eq!(states, ["ConfigUntested"; 2]);
-    assert_contains_all(&status.clusters[0].message, &[untested]);
-    assert_eq!(snapshot(playground, CANARY, "config-opt-out").await, opted_out);
-    assert_eq!(snapshot(playground, CANARY, "config-recreate").await, recreated);
-    snapshot(playground, CANARY, "config-opt-in").await.assert_replaced(&opted_in, "blue");
+    let held = wait_for_reason(playground, name, "Rejected").await;
+    assert_eq!((held.phase, held.counts.assigned), (Some(Phase::Holding), 0));
+    assert_contains_all(&held.waiting_on.unwrap().message, &[RESTART_ANNOTATION, r#""true""#, r#""false""#]);
+    for member in [CANARY, WEST] {
+        for config_map in ["config-opt-out", "config-opt-in", "config-recreate"] {
+            assert_eq!(read_color(playground, member, config_map).await.unwrap(), "red", "{config_map} on {member}");
+        }
+    }
+    assert_eq!(snapshot(playground, CANARY, "config-opt-in").await, opted_in);
 
     // A new image restarts the pods anyway.
     let green = rollout(name, &mixed_applications("green", "never-ready-2"), ALL_AT_ONCE);
@@ -149,7 +160,32 @@ async fn strategy_and_annotation_decide_the_restart(playground: &Playground) {
     apply(playground, &green).await;
     let status = wait_for_run(playground, name, 3, Phase::Succeeded).await;
     assert!(status.clusters.iter().all(|cluster| cluster.state != "ConfigUntested"), "{status:#?}");
+    assert_eq!(snapshot(playground, CANARY, "config-opt-out").await, opted_out);
+    snapshot(playground, CANARY, "config-opt-in").await.assert_replaced(&opted_in, "green");
     snapshot(playground, CANARY, "config-recreate").await.assert_replaced(&recreated, "green");
+}
+
+/// Each annotation ends the hold, and a revert to the revision without one is not held.
+async fn annotation_ends_the_hold(playground: &Playground, restart: &str) {
+    let name = &format!("config-{restart}");
+    let is_restarted = restart == "true";
+    release(playground, name, 1, &recreated_application(name, "red", "")).await;
+    let red = snapshot(playground, CANARY, name).await;
+    apply(playground, &rollout(name, &recreated_application(name, "blue", ""), ALL_AT_ONCE)).await;
+    wait_for_reason(playground, name, "Rejected").await;
+
+    release(playground, name, 3, &recreated_application(name, "blue", restart)).await;
+    assert_eq!(read_color(playground, CANARY, name).await.unwrap(), "blue");
+    let blue = snapshot(playground, CANARY, name).await;
+    if is_restarted {
+        blue.assert_replaced(&red, "blue");
+    } else {
+        assert_eq!(blue, red);
+    }
+
+    release(playground, name, 4, &recreated_application(name, "red", "")).await;
+    assert_eq!(read_color(playground, CANARY, name).await.unwrap(), "red");
+    assert_eq!(snapshot(playground, CANARY, name).await.colors, ["red"; REPLICAS]);
 }
 
 /// The abort restores a template without the agent's annotation, and the rollback one with an earlier value.
@@ -220,18 +256,23 @@ async fn wait_for_next_second() {
     .await;
 }
 
-/// A pod of a `Recreate` Deployment is evicted after an untested change, and its successor reads that change.
+/// The takeover of a `Recreate` Deployment is not held for its untested change. A pod is then evicted, and its successor
+/// reads that change.
 async fn rollback_waits_for_an_exposed_pod_that_may_not_restart(playground: &Playground) {
     let name = "config-evicted";
-    let objects = |color| {
-        let mut objects = application(name, color);
-        objects[1]["spec"]["strategy"] = json!({"type": "Recreate"});
-        objects
-    };
-    release(playground, name, 1, &objects("red")).await;
+    let [config, deployment] = recreated_application(name, "red", "");
+    release(playground, name, 1, &[config]).await;
+    for member in [CANARY, WEST] {
+        apply_objects(playground, member, std::slice::from_ref(&deployment)).await;
+        Pods::of_workload(playground, member, name).await.wait_for(REPLICAS, "ready", PodView::is_ready).await;
+    }
     let pods = Pods::of_workload(playground, CANARY, name).await;
     wait_for_next_second().await;
-    release(playground, name, 2, &objects("blue")).await;
+    apply(playground, &rollout(name, &recreated_application(name, "blue", ""), ALL_AT_ONCE)).await;
+    let status = wait_for_run(playground, name, 2, Phase::Succeeded).await;
+    let states: Vec<&str> = status.clusters.iter().map(|cluster| cluster.state.as_str()).collect();
+    assert_eq!(states, ["ConfigUntested"; 2]);
+    assert_contains_all(&status.unmeasured.concat(), &["ConfigMap shop/config-evicted"]);
     let west = snapshot(playground, WEST, name).await;
     pods.delete(&pods.list().await.unwrap()[0]).await.unwrap();
     let is_exposed = |pod: &PodView| running_color(pod) == Some("blue");

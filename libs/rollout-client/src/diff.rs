@@ -43,7 +43,9 @@ pub fn compare_manifests(
     }
     let (effect, warning) = match configs.effect_on(old, new) {
         Some(ConfigEffect::Restart(name)) => (format!("restarted, because ConfigMap {name} changes"), None),
-        Some(ConfigEffect::Untested(message)) => (message.clone(), Some(message)),
+        Some(ConfigEffect::Untested(message)) => {
+            (format!("held, because {message}"), Some(format!("the run would hold, because {message}")))
+        }
         None => return diff,
     };
     let (change, fields) = diff.as_ref().map_or((ObjectChange::Reconfigured, ""), |diff| (diff.change, &diff.text));

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crds::config_changes::{CONFIG_REVISION_ANNOTATION, ConfigChanges, ConfigEffect};
-use crds::{ReportOutcome, RetainedObjects, short_sha256};
+use crds::{AppliedChange, ChangeOutcome, ReportOutcome, RetainedObjects, short_sha256};
 use field_ownership::path::{FieldPath, PathStep};
 use field_ownership::{FieldSet, entry_fields, entry_string, managed_entries};
 use k8s_openapi::api::core::v1::Pod;
@@ -81,13 +81,38 @@ impl SyncContext<'_> {
         }
     }
 
-    /// Forgets the untested workloads whose pods restart anyway, according to the dry run.
-    pub(super) fn forget_restarting_workloads(&mut self) {
+    /// Rejects a change that a workload would not read, unless the dry run shows that its pods restart anyway.
+    ///
+    /// A change that must not be held keeps its untested workloads, and reports them.
+    pub(super) fn check_untested_config(&mut self) {
         self.config.untested.retain(|(object, _)| {
             let Some(next) = self.dry_runs.next_content(object) else { return true };
             let live = self.live_objects.value(object).unwrap_or_default();
             live["spec"]["template"] == next["spec"]["template"]
         });
+        if !self.is_new_update() {
+            return;
+        }
+        for (object, message) in &self.config.untested {
+            let is_taken_over = self.stored.state.entry(object).is_none_or(|entry| entry.manifest_hash.is_none());
+            // The next template of a pending object is unknown.
+            let is_pending = self.dry_runs.pending.iter().any(|pending| pending.object.is_same(object));
+            if !is_taken_over && !is_pending {
+                self.dry_runs.rejected.push(message.clone());
+            }
+        }
+    }
+
+    /// Returns true if the change has not begun, and neither replaces a deleted rollout nor returns to earlier content.
+    fn is_new_update(&self) -> bool {
+        let spec = &self.assignment.spec;
+        let has_started = self.stored.state.applying.as_ref().is_some_and(|change| change.hash == self.desired.hash);
+        // The hub marks only a return to the last accepted content, but `undo` goes further back.
+        let has_run =
+            |change: &AppliedChange| change.revision == spec.revision && change.outcome == ChangeOutcome::Healthy;
+        let is_return = self.assignment.returns_to_earlier_state()
+            || self.assignment.status.iter().flat_map(|status| &status.change_log.entries).any(has_run);
+        !has_started && !is_return && spec.inherited.is_none()
     }
 
     /// Describes the first configuration change that restarts no pod.
