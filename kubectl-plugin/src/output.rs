@@ -82,7 +82,8 @@ pub(crate) fn rollback_window_end(status: &ClusterScopeRolloutStatus) -> Option<
     Some(status.rollback.as_ref()?.window_ends_at.as_ref()?.0)
 }
 
-/// Describes the queued revision, who expedited the run, the rollback window and the first pod canary, where they apply.
+/// Describes the queued revision, who expedited the run, the rollback window, the first pod canary and what was not
+/// measured, where they apply.
 pub(crate) fn format_notes(
     status: &ClusterScopeRolloutStatus,
     format_time: impl Fn(Timestamp) -> String,
@@ -106,7 +107,9 @@ pub(crate) fn format_notes(
         rollback_window_end(status).map(|end| format!("rollback window ends {}", format_time(end))),
         status.pod_canaries.first().map(|canary| sanitize_line(&canary.to_string())),
     ];
-    notes.into_iter().flatten().collect()
+    // The list is about the accepted revision, and must not seem to describe a later run.
+    let unmeasured = status.unmeasured.iter().filter(|_| status.revision == status.accepted_revision);
+    notes.into_iter().flatten().chain(unmeasured.map(|text| format!("not measured: {}", sanitize_line(text)))).collect()
 }
 
 /// Formats the progress of a stage, for example "prod: Pending, 0/4 updated, approval required". If the stage
@@ -178,6 +181,14 @@ mod tests {
         let stage = serde_json::json!({"name": "prod", "phase": "Succeeded", "total": 2, "running": running});
         let text = format_stage(&serde_json::from_value(stage).unwrap(), &ClusterScopeRolloutStatus::default());
         assert_eq!(text, "prod: Succeeded; runs v2 (b), 2/2 healthy");
+    }
+
+    #[test]
+    fn only_the_accepted_revision_has_notes_on_what_was_not_measured() {
+        for (revision, expected) in [("a", &["not measured: alerts"][..]), ("b", &[])] {
+            let status = serde_json::json!({"revision": revision, "acceptedRevision": "a", "unmeasured": ["alerts"]});
+            assert_eq!(format_notes(&serde_json::from_value(status).unwrap(), |time| time.to_string()), expected);
+        }
     }
 
     #[test]

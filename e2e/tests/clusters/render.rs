@@ -86,7 +86,8 @@ async fn strategy_fits_the_payload_and_an_image_tag_is_recorded() {
     let shell = shell.with_env("EXAMPLE", repository().join("examples/chart"));
     shell.run(&format!(r#"{RENDER_CHART} --output-file rollout.yaml; cp -R "$EXAMPLE"/* chart"#)).await;
     let update = "kubectl-clusterrollout render --update rollout.yaml --set image.tag=v2";
-    assert_contains_all(&shell.run(update).await, &["no pause or soak"]);
+    let updated = shell.run(update).await;
+    assert!(!updated.contains("Warning"), "the default soak measures the workload: {updated}");
     shell.run("kubectl-clusterrollout render --check rollout.yaml; grep greeter:v2 rollout.yaml").await;
     assert_eq!(render_spec(&shell, RENDER_CHART).await["rolloutStrategy"]["canary"]["steps"][0]["pause"], "5m");
 }

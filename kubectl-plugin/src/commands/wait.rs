@@ -63,6 +63,8 @@ struct Target<'a> {
     hold: Option<WaitingOnStatus>,
     /// Whether the revision was accepted although no analysis had passed.
     is_unmeasured: bool,
+    /// What was not measured before the revision was accepted.
+    unmeasured: Vec<String>,
     /// What the rollout was last seen waiting for.
     waiting: Option<WaitingOnStatus>,
 }
@@ -147,7 +149,9 @@ impl<'a> Target<'a> {
         if self.label.is_none() {
             self.label = self.revision.as_ref().map(|revision| format_revision(status, revision));
         }
-        self.is_unmeasured = status.not_measured && status.accepted_revision == self.revision;
+        let is_accepted = status.accepted_revision == self.revision;
+        self.is_unmeasured = status.not_measured && is_accepted;
+        self.unmeasured = if is_accepted { status.unmeasured.clone() } else { Vec::new() };
         self.waiting.clone_from(&status.waiting_on);
         self.hold = self.find_hold(rollout, status).cloned();
         Ok(self.find_outcome(rollout, status))

@@ -41,10 +41,10 @@ pub(super) fn describe_gap(spec: &Value, workloads: Workloads) -> Option<String>
         return None;
     }
     let is_positive = |value: &Value| Seconds::deserialize(value).is_ok_and(|seconds| seconds.0 > 0);
-    let is_gated = list_stages(spec).any(|stage| is_positive(&stage["soak"]))
+    let has_pause = list_stages(spec).any(|stage| is_positive(&stage["soak"]))
         || list_steps(spec).any(|step| is_positive(&step["pause"]));
-    let (problem, remedy) = match (is_gated, workloads) {
-        (true, Workloads::Known) => return None,
+    let (problem, remedy) = match (has_pause, workloads) {
+        (_, Workloads::Known) => return None,
         (true, _) => (
             "the gate finds no workload to measure, so the run will hold",
             "List the workloads in spec.analysis.successRate.workloads",
@@ -53,9 +53,9 @@ pub(super) fn describe_gap(spec: &Value, workloads: Workloads) -> Option<String>
             "no object serves requests, so releases are not measured",
             "To measure the workloads that use these objects, list them in spec.analysis.successRate.workloads",
         ),
-        (false, _) => (
-            "the rollout has no pause or soak, so releases are not measured, and one that returns errors succeeds",
-            "Add soak: 5m to the canary or to each stage",
+        (false, Workloads::Unknown) => (
+            "the gate finds no workload to measure, so a release that returns errors succeeds",
+            "List the workloads in spec.analysis.successRate.workloads",
         ),
     };
     Some(format!("{problem}. {remedy}. To check only health, set spec.analysis.timerOnly: true."))
@@ -139,7 +139,8 @@ mod tests {
             ("rolloutStrategy: {canary: {steps: [{pause: 300}]}}", &[WEB], ""),
             (gated, &[WEB, RELEASE], "will hold"),
             (gated, &[], "will hold"),
-            (ungated, &[WEB], "no pause or soak"),
+            (ungated, &[WEB], ""),
+            (ungated, &[RELEASE], "returns errors succeeds"),
             (ungated, &[], "no object serves requests"),
             ("analysis: {timerOnly: true}", &[WEB], ""),
             ("strategyRef: {name: standard}", &[WEB], ""),

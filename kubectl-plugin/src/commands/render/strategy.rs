@@ -12,18 +12,13 @@ use crate::time::parse_duration;
 /// The pause of a step, or the soak of a stage without steps, if no flag sets one.
 const DEFAULT_PAUSE: Duration = Duration::from_mins(5);
 
-/// Returns a rollout without a payload. The default gate runs in its pauses and soaks, so it has one unless the user opts out.
+/// Returns a rollout without a payload. Only `--no-analysis` turns its default gate off.
 pub(crate) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value> {
     let mut selector = match options.selector.as_slice() {
         [] => ClusterSelector::default(),
         terms => parse_selector(&terms.join(",")).map_err(|error| anyhow!("invalid --selector: {error}"))?,
     };
     let steps = build_steps(options)?;
-    let has_pause = steps.iter().any(|step| !step["pause"].is_null());
-    ensure!(
-        has_pause || options.no_analysis || options.soak.is_some_and(|soak| !soak.is_zero()),
-        "without a pause or soak, no metric is checked. To check only health, add --no-analysis"
-    );
     let mut spec = json!({"rolloutStrategy": {"canary": {"steps": steps}}});
     if let Some(soak) = options.soak {
         spec["rolloutStrategy"]["canary"]["soak"] = json!(format_exact(soak));
@@ -187,7 +182,7 @@ mod tests {
         let no_soak = TargetOptions { soak: Some(Duration::ZERO), ..TargetOptions::default() };
         let staged = TargetOptions { stages: Some(("env".to_owned(), "qa".to_owned())), ..no_soak.clone() };
         for options in [no_soak, staged, with_steps("10:0s,50:0s")] {
-            assert!(spec(&options).is_err(), "{options:?}");
+            assert!(spec(&options).unwrap()["analysis"].is_null(), "{options:?}");
             assert_eq!(spec(&TargetOptions { no_analysis: true, ..options }).unwrap()["analysis"]["timerOnly"], true);
         }
         let opted_out = spec(&TargetOptions { no_analysis: true, ..TargetOptions::default() }).unwrap();

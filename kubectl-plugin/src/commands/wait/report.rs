@@ -22,6 +22,8 @@ pub(super) struct WaitReport {
     result: String,
     /// The waiting reason behind the result, if any.
     reason: String,
+    /// What a success does not cover.
+    unmeasured: String,
     message: String,
 }
 
@@ -29,7 +31,15 @@ impl WaitReport {
     /// Returns the outcome of a rollout that is left in progress, because another one has failed or needs a user.
     pub(super) fn abandoned(name: String, revision: String) -> Self {
         let result = "Unfinished".to_owned();
-        Self { name, code: EXIT_HELD, revision, result, reason: String::new(), message: String::new() }
+        Self {
+            name,
+            code: EXIT_HELD,
+            revision,
+            result,
+            reason: String::new(),
+            unmeasured: String::new(),
+            message: String::new(),
+        }
     }
 
     pub(super) fn print(&self) {
@@ -79,7 +89,8 @@ pub(super) fn describe_outcome(name: &str, target: &Target<'_>, result: WaitResu
         )),
     };
     let reason = waiting.map(|waiting| waiting.reason.to_string()).unwrap_or_default();
-    WaitReport { name: name.to_owned(), code, revision, result: summary, reason, message }
+    let unmeasured = if code == 0 { target.unmeasured.join("; ") } else { String::new() };
+    WaitReport { name: name.to_owned(), code, revision, result: summary, reason, unmeasured, message }
 }
 
 /// Prints the closing table, and returns the exit code.
@@ -98,11 +109,13 @@ fn select_code(outcomes: &[WaitReport]) -> u8 {
 }
 
 fn format_table(outcomes: &[WaitReport]) -> String {
-    let rows = outcomes.iter().map(|one| [&one.name, &one.revision, &one.result, &one.reason].map(String::clone));
-    let mut lines = vec![["NAME", "REVISION", "RESULT", "REASON"].map(str::to_owned)];
+    let rows = outcomes
+        .iter()
+        .map(|one| [&one.name, &one.revision, &one.result, &one.reason, &one.unmeasured].map(String::clone));
+    let mut lines = vec![["NAME", "REVISION", "RESULT", "REASON", "NOT MEASURED"].map(str::to_owned)];
     lines.extend(rows);
     lines[1..].sort();
-    align_columns(&lines, &["REVISION", "REASON"])
+    align_columns(&lines, &["REVISION", "REASON", "NOT MEASURED"])
 }
 
 #[cfg(test)]
@@ -146,5 +159,17 @@ mod tests {
         assert_eq!([1, 2, 3, 5].map(|count| select_code(&outcomes[..count])), [0, 5, 3, 1]);
         assert_eq!(outcomes[0].message, "revision v2 succeeded. the evidence");
         assert_eq!(outcomes[3].message, "rollout auth failed (Quarantined): the evidence");
+    }
+
+    #[test]
+    fn last_line_says_what_was_not_measured() {
+        let unmeasured = vec!["requests to Deployment shop/worker".to_owned(), "alerts".to_owned()];
+        let target = Target { label: Some("v2".to_owned()), unmeasured, ..Target::default() };
+        let limits = WaitLimits { stage: None, timeout: Duration::ZERO, wait_on_hold: false };
+        assert_eq!(
+            format_table(&[describe_outcome("worker", &target, WaitResult::Succeeded, &limits)]),
+            "NAME     REVISION   RESULT      NOT MEASURED\n\
+             worker   v2         Succeeded   requests to Deployment shop/worker; alerts\n"
+        );
     }
 }
