@@ -36,7 +36,7 @@ spec:
     progressDeadlineSeconds: 600    # a cluster fails after this long without progress. Default: 600
     onNewRevision: Supersede        # or Queue, Pipeline: a new payload during a run. Default: Supersede
 
-  # What to measure on each updated cluster. Default: successRate with its defaults.
+  # What to measure on each updated cluster. Metrics add to the default gate, which successRate tunes.
   analysis:
     interval: 30s                   # time between measurements. Default: 30s
     initialDelay: 1m                # warm-up that is not measured. Default: 0

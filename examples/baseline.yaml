@@ -17,7 +17,6 @@ spec:
       - {setWeight: 50, pause: 5m}
   analysis:
     interval: 1m
-    successRate: {}  # also check the default success rate
     metrics:
     - name: more-errors-than-yesterday
       query: |
