@@ -1,5 +1,7 @@
 //! Applies every file in `examples/` to a real hub, and checks that the guides quote these files verbatim.
 
+mod failing_release;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::Phase;

@@ -39,6 +39,7 @@ mod deploy_charts;
 mod disconnected;
 mod disruptions;
 mod drift;
+mod effective_gate;
 mod examples;
 mod external_etcd;
 mod fakes;
