@@ -117,9 +117,10 @@ impl<P: AsyncFn(&str, Value) -> Result<PlanResponse>> Fitter<'_, P> {
         {
             plan = self.plan_release(&adoption.name, &fit.spec, copies).await?;
         }
-        let lacks_metrics = !plan.measurements.is_empty()
-            && plan.measurements.iter().all(|one| one.request_metrics == RequestMetrics::Absent);
-        if lacks_metrics && self.has_measured_neighbors(copies).await? {
+        // A gate that is only implied passes over such a workload, and so has no fix.
+        let holds_without_metrics = !plan.measurements.is_empty()
+            && plan.measurements.iter().all(|one| one.request_metrics == RequestMetrics::Absent && one.fix.is_some());
+        if holds_without_metrics && self.has_measured_neighbors(copies).await? {
             fit.spec["analysis"] = json!({"timerOnly": true});
             fit.warnings.push(
                 "no request metrics were found, although other workloads in the namespace have them. The rollout has \
@@ -212,11 +213,11 @@ fn describe_doubt(plan: &PlanResponse) -> Option<String> {
         return Some(text.to_owned());
     }
     if has_gate && plan.measurements.is_empty() {
-        return Some("the request metrics were not checked, and a release holds without them".to_owned());
+        return Some("the request metrics were not checked, and a release cannot be measured without them".to_owned());
     }
     let idle =
         plan.measurements.iter().find(|one| one.request_metrics != RequestMetrics::Found && one.fix.is_none())?;
-    Some(format!("a release holds while there are no requests: {}", idle.summary))
+    Some(format!("a release cannot be measured while there are no requests: {}", idle.summary))
 }
 
 #[cfg(test)]

@@ -121,6 +121,19 @@ async fn timer_only_needs_measured_neighbors_and_an_empty_search() {
 }
 
 #[tokio::test]
+async fn gate_that_would_not_hold_is_kept() {
+    let cases = [("redis", BOTH, Absent), ("web", BOTH, Found)];
+    let implied = async |_: &str, spec: Value| {
+        let mut plan = answer(&cases, &spec);
+        plan.measurements[0].fix = None;
+        Ok(plan)
+    };
+    let fit = fit_with(&cases, implied).await;
+    assert!(fit.spec["analysis"].is_null());
+    assert_eq!((fit.warnings.len(), fit.hold), (1, None));
+}
+
+#[tokio::test]
 async fn workload_without_a_pod_canary_updates_whole_clusters() {
     for name in ["agent", "disk"] {
         let fit = fit(&[(name, BOTH, Found)]).await;
