@@ -305,7 +305,8 @@ async fn retry_succeeds_after_fix(playground: &Playground) {
     wait_for_reason(playground, ROLLOUT, "Approval").await;
     playground.plugin().ok(&["--as", "alice", "approve", ROLLOUT]).await.unwrap();
     let waited = playground.plugin().ok(&["wait", ROLLOUT]).await.unwrap();
-    assert!(waited.contains("RESULT") && waited.ends_with(")   Succeeded (not measured)\n"), "{waited}");
+    let last_line = ")   Succeeded (not measured)   requests (no Prometheus source is configured)\n";
+    assert!(waited.contains("RESULT") && waited.ends_with(last_line), "{waited}");
     let done = wait_for_phase(playground, ROLLOUT, Phase::Succeeded).await;
     assert_eq!((done.run, done.counts.healthy), (6, 2));
     assert_eq!(done.quarantined_revisions, []);

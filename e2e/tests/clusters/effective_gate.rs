@@ -334,6 +334,6 @@ async fn hub_without_prometheus_rolls_out_steps_without_pauses() {
     app.create(&[app.deployment("v1")]).await;
     app.release("v2", NO_PAUSE, Value::Null).await;
     wait_for_phase(&fleet, app.name, Phase::Succeeded).await;
-    app.assert_succeeds(&["(not measured)"]).await;
+    app.assert_succeeds(&["(not measured)", "no Prometheus source"]).await;
     stop_fleet(fleet).await;
 }

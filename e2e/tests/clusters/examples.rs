@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::common::{
     HIGH_TRAFFIC, apply, eventually, kubectl_on, label_member, member_kubectl, members_with, shared, wait_for_approval,
-    wait_for_none, wait_for_output, wait_for_phase, wait_for_reason,
+    wait_for_none, wait_for_output, wait_for_phase, wait_for_reason, wait_minutes_for_phase,
 };
 use crate::fields::{APPLICATIONS, install_crds, simulate_argo_cd};
 
@@ -311,7 +311,8 @@ fn adapt_rollout(manifest: &str, name: &str, image: &str, pause_seconds: u32) ->
 }
 
 async fn wait_for_image_everywhere(playground: &Playground, name: &str, image: &str) {
-    wait_for_phase(playground, name, Phase::Succeeded).await;
+    // Two stages may still have their default soak.
+    wait_minutes_for_phase(playground, name, Phase::Succeeded, 2).await;
     assert_eq!(members_with(playground, image).await.len(), playground.member_names().len(), "{name}");
 }
 

@@ -90,8 +90,7 @@ fn invalid_analysis_is_reported_before_any_update() {
 }
 
 async fn good_image_passes(playground: &Playground) {
-    let analysis =
-        "{interval: 5, metrics: [{name: targets-up, query: 'sum(up)', condition: value >= 1}], successRate: {}}";
+    let analysis = "{interval: 5, metrics: [{name: targets-up, query: 'sum(up)', condition: value >= 1}]}";
     apply(playground, &checkout(GOOD, analysis)).await;
     wait_for_phase(playground, "checkout", Phase::Verifying).await;
     let done = wait_for_phase(playground, "checkout", Phase::Succeeded).await;

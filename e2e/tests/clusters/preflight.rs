@@ -39,7 +39,9 @@ fn rule_25_and_26_missing_label_and_rejected_query_hold_before_any_change() {
 async fn missing_label_holds(playground: &Playground) {
     let before = checkout_states(playground).await;
     let query = r#"sum(rate(http_requests_total{cluster="{{labels.metrics-name}}",workload="checkout",code=~"5.."}[{{window}}])) or vector(0)"#;
-    let manifest = rollout("checkout", &targets("Hub", query), "registry.example.com/checkout:v2-e300", STRATEGY);
+    // The default gate would roll this image back too.
+    let targets = targets("Hub", query).replace("from:", "defaultGate: false, from:");
+    let manifest = rollout("checkout", &targets, "registry.example.com/checkout:v2-e300", STRATEGY);
     let evidence = ["cluster prod-us-east has no value for label metrics-name"];
     assert_holds(playground, "checkout", &manifest, "PlaceholderUnresolved", &evidence).await;
     let kubectl = playground.kubectl();

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{apply, kubectl, plugin, push_release, shell, wait_for_output};
 use crate::common::{assert_contains_all, rollout_of};
-use crate::workload::{HEALTH_ONLY, Workload};
+use crate::workload::{NO_PAUSE, Workload};
 
 const CONFIGURED: Workload = Workload { kind: "Deployment", name: "configured" };
 /// The approval keeps the run open for as many restarts as a test needs.
@@ -34,7 +34,7 @@ async fn roll_out_database(database: &str) {
     let mut deployment = crds::yaml::documents::<Value>(&manifest(name, "v1")).unwrap().remove(0);
     deployment["spec"]["template"]["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": name}}]);
     let payload = format!("manifests: [{config}, {deployment}]");
-    apply(&rollout_of(name, "clusterSelector: {matchLabels: {env: prod}}", &payload, HEALTH_ONLY)).await;
+    apply(&rollout_of(name, "clusterSelector: {matchLabels: {env: prod}}", &payload, NO_PAUSE)).await;
 }
 
 /// Asserts the value in the `ConfigMap`, and the one that the only pod read at its start.

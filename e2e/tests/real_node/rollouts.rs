@@ -4,12 +4,12 @@ use crds::Phase;
 
 use crate::cluster::{push_release, shell};
 use crate::common::assert_contains_all;
-use crate::workload::{HEALTH_ONLY, Workload};
+use crate::workload::{NO_PAUSE, Workload};
 
 /// Rolls out the tag `name`, and asserts that it is rolled back and that the status names the cause.
 async fn assert_rolled_back(kind: &'static str, name: &'static str, cause: &[&str]) {
     let workload = Workload::create(kind, name, 0).await;
-    workload.roll_out(name, HEALTH_ONLY, None).await;
+    workload.roll_out(name, NO_PAUSE, None).await;
     assert_contains_all(&workload.expect_outcome(Phase::RolledBack, "v1").await, cause);
     workload.delete().await;
 }

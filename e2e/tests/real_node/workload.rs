@@ -5,8 +5,8 @@ use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase};
 use crate::cluster::{self, apply, kubectl, replace_registry, shell};
 use crate::common::rollout_of;
 
-/// One step without analysis. Under emulation, replacing a pod can take 80s, and it must fail before the deadline.
-pub const HEALTH_ONLY: &str = "{progressDeadlineSeconds: 150, canary: {steps: [{setWeight: 100}]}}";
+/// One step without a pause. Under emulation, replacing a pod can take 80s, and it must fail before the deadline.
+pub const NO_PAUSE: &str = "{progressDeadlineSeconds: 150, canary: {steps: [{setWeight: 100}]}}";
 /// One step whose pause has two measurements at the default interval.
 pub const ONE_PAUSE: &str = "{canary: {steps: [{setWeight: 100, pause: 60}], soak: 0}}";
 /// Twice the requests that a baseline needs, both to have a duration and to show a drop in traffic within two minutes.

@@ -6,9 +6,13 @@ use e2e::playground::Playground;
 use super::{apply, kubectl_on, member_kubectl, rollout_of, wait_for_phase};
 
 /// Returns a rollout of the image `tag` to the Deployment `name` on member-1. `analysis` holds flow-style YAML fields.
+///
+/// The default gate is off, so that the verdict is that of the query.
 pub fn manifest(name: &str, tag: &str, analysis: &str, (query, condition): (&str, &str)) -> String {
     let metrics = serde_json::json!([{"name": name, "query": query, "condition": condition}]);
-    let targets = format!("targetClusters: [member-1]\n  analysis: {{interval: 5, metrics: {metrics}, {analysis}}}");
+    let targets = format!(
+        "targetClusters: [member-1]\n  analysis: {{defaultGate: false, interval: 5, metrics: {metrics}, {analysis}}}"
+    );
     let images = format!("{{app: 'registry.example.com/{name}:{tag}'}}");
     let payload = format!("workload: {{kind: Deployment, namespace: shop, name: {name}, images: {images}}}");
     rollout_of(name, &targets, &payload, "{canary: {steps: [{setWeight: 100, pause: 5}], soak: 1}}")

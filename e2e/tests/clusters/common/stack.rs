@@ -173,11 +173,8 @@ pub async fn wait_for_plan(playground: &Playground, rollout: &Value, expected: &
 pub async fn assert_verdict(playground: &Playground, release: Release, rollout: &Value) -> ClusterScopeRolloutStatus {
     let name = release.workload;
     // A cluster without a baseline for the duration would be named after these texts.
-    let all_checks = if rollout["spec"]["analysis"].is_null() {
-        "traffic, duration. "
-    } else {
-        "duration; client errors and traffic not checked: good and total replace the built-in queries. "
-    };
+    let all_checks =
+        if rollout["spec"]["analysis"].is_null() { "traffic, duration. " } else { "checks server errors, duration. " };
     wait_for_plan(playground, rollout, &[all_checks]).await;
     apply(playground, &rollout.to_string()).await;
     let description = format!("rollout {name} to end");
