@@ -1,7 +1,8 @@
-//! High availability: the leader's tasks, quorum and clock skew checks, heartbeat forwarding, and scaling with the
+//! High availability: the leader's tasks, quorum, clock skew and format checks, heartbeat forwarding, and scaling with the
 //! `StatefulSet`.
 
 pub(crate) mod clock_skew;
+pub(crate) mod format;
 pub(crate) mod heartbeats;
 pub(crate) mod leader_tasks;
 pub(crate) mod partition;

@@ -30,6 +30,7 @@ use table::{MemberTable, Row, remove_nested};
 
 use crate::cache::bus::Notification;
 use crate::common::keys::Key;
+use crate::common::records::format::{self, NewerFormat};
 use crate::common::records::{
     AheadRecord, EnrollmentRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, ReachabilityRecord,
     RecoveryRecord, RewindEvidence, decode,
@@ -93,6 +94,8 @@ pub(crate) struct Mirror {
     /// The revision from which the mirror is a consistent snapshot. The initial load reads later pages at later
     /// revisions.
     pub consistent_from: u64,
+    /// The format of the records, once a leader has set it.
+    format: Option<u32>,
     /// The store's epoch, once a leader has set it.
     pub epoch: Option<i64>,
     /// The current or most recent recovery.
@@ -136,6 +139,11 @@ impl Mirror {
     /// Returns true if the mirror is a consistent snapshot of one store revision.
     pub fn is_consistent(&self) -> bool {
         self.revision >= self.consistent_from
+    }
+
+    /// Checks that this release can read the records.
+    pub fn check_format(&self) -> Result<(), NewerFormat> {
+        self.format.map_or(Ok(()), format::check)
     }
 
     /// Frees the assignments and reports, so that a reload does not need memory for two copies. The mirror is
@@ -281,6 +289,10 @@ impl Mirror {
         let KeyChange { key, value } = change;
         let value = value.as_deref();
         match Key::parse(key) {
+            Some(Key::Format) => {
+                self.format = decode_value(key, value);
+                vec![Notification::Everything]
+            }
             Some(Key::Epoch) => {
                 self.epoch = value.and_then(|value| decode(key, value));
                 vec![Notification::Everything]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use axum::Router;
+use axum::{Router, middleware};
 use kube::Client;
 
 use mtls::{Identity, Role, Routes};
@@ -28,7 +28,7 @@ use crate::config::{Config, KubeconfigError, hub_client, hub_config};
 use crate::context::Context;
 use crate::ha::leader_tasks::LeaderClients;
 use crate::ha::stateful_set::StatefulSet;
-use crate::ha::{clock_skew, heartbeats, leader_tasks, partition};
+use crate::ha::{clock_skew, format, heartbeats, leader_tasks, partition};
 use crate::pki::{self, CaReporter, ReplicaCertificate};
 use crate::reconciler::HubEpochStore;
 use crate::server::agent::rate_limit::WriteBudgets;
@@ -176,6 +176,8 @@ pub async fn serve(
     let stateful_set = StatefulSet::from_config(&config, &store, &kube_client);
 
     let stop = CancellationToken::new();
+    // Canceled earlier if the store has a newer format.
+    let work = stop.child_token();
     let mut tasks = JoinSet::new();
     let mut servers = JoinSet::new();
     // The servers have their own token and stop after the tasks, because the leadership handover uses the store's
@@ -202,7 +204,7 @@ pub async fn serve(
     let leader_clients =
         LeaderClients { hub_client: kube_client.clone(), epoch_store, webhook_clients: agents, secrets };
     tasks.spawn(certificate.source.run(certificate.identity, stop.clone()));
-    tasks.spawn(until_stopped(crd_install::apply_crds(kube_client.clone()), stop.clone()));
+    tasks.spawn(until_stopped(follow_format(Arc::clone(&context), kube_client.clone(), work.clone()), stop.clone()));
     tasks.spawn(until_stopped(mirror::follow(Arc::clone(&caches.mirror), store.clone()), stop.clone()));
     let hub_watch = hub::follow(
         Arc::clone(&caches.hub),
@@ -212,19 +214,19 @@ pub async fn serve(
     );
     tasks.spawn_on(until_stopped(hub_watch, stop.clone()), &runtimes.hub_watch.handle);
     let artifacts = hub::artifacts::run(Arc::clone(&caches.hub), store.clone(), Arc::clone(&context.artifacts));
-    tasks.spawn(until_stopped(artifacts, stop.clone()));
+    tasks.spawn(until_stopped(artifacts, work.clone()));
     tasks.spawn(until_stopped(resolution::run(Arc::clone(caches)), stop.clone()));
-    tasks.spawn(until_stopped(partition::run(store.leadership(), context.partitioned.clone()), stop.clone()));
+    tasks.spawn(until_stopped(partition::run(store.leadership(), context.partitioned.clone()), work.clone()));
     let id = context.id.clone();
     let skewed = context.clock_skewed.clone();
-    tasks.spawn(clock_skew::run(id, store.clone(), Arc::clone(metrics), skewed, peer_client.clone(), stop.clone()));
+    tasks.spawn(clock_skew::run(id, store.clone(), Arc::clone(metrics), skewed, peer_client.clone(), work.clone()));
     let forwarder = heartbeats::Forwarder::new(&context, peer_client);
-    tasks.spawn(forwarder.run(context.id.clone(), store.leadership(), stop.clone()));
+    tasks.spawn(forwarder.run(context.id.clone(), store.leadership(), work.clone()));
     tasks.spawn(status::events(context.id.clone(), kube_client, event_receiver, stop.clone()));
     let failures = metrics.config_reload_failures.clone();
     let settings = Arc::clone(&caches.settings);
     tasks.spawn(reload::run(settings, Arc::clone(sources), failures, config_path, config, stop.clone()));
-    tasks.spawn(leader_tasks::run(Arc::clone(&context), leader_clients, stop.clone()));
+    tasks.spawn(leader_tasks::run(Arc::clone(&context), leader_clients, work));
 
     let failure = tokio::select! {
         () = wait_for_exit(stateful_set, &shutdown) => None,
@@ -239,6 +241,20 @@ pub async fn serve(
     serving.cancel();
     while servers.join_next().await.is_some() {}
     failure.map_or(Ok(()), Err)
+}
+
+/// Installs the CRDs unless the store has a newer format, and cancels `work` once it has.
+async fn follow_format(context: Arc<Context>, hub: Client, work: CancellationToken) {
+    let Context { caches, store, partitioned, .. } = context.as_ref();
+    let install_crds = async {
+        if format::is_supported(&caches.mirror, store).await {
+            crd_install::apply_crds(hub).await;
+        }
+    };
+    tokio::join!(
+        until_stopped(install_crds, work.clone()),
+        format::stand_down_at_newer_format(caches, store, partitioned, &work)
+    );
 }
 
 async fn join_tasks(tasks: &mut JoinSet<()>) {
@@ -442,7 +458,10 @@ fn routes(
     }
     let hub = Arc::clone(&caches.hub);
     let mirror = Arc::clone(&caches.mirror);
-    (server::agent::with_authorization(hub, mirror, Arc::clone(metrics), agents.merge(raft_routes)), unauthenticated)
+    let format_guard = middleware::from_fn_with_state(Arc::clone(&mirror), server::guard::require_supported_format);
+    let authenticated = agents.layer(format_guard.clone()).merge(raft_routes);
+    let unauthenticated = unauthenticated.map(|routes| routes.layer(format_guard));
+    (server::agent::with_authorization(hub, mirror, Arc::clone(metrics), authenticated), unauthenticated)
 }
 
 #[cfg(test)]

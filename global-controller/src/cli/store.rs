@@ -16,7 +16,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use mtls::Role;
+use store::backup::Backup;
 
+use crate::common::keys;
+use crate::common::records::format;
 use crate::config::Config;
 use crate::pki::ReplicaCertificate;
 
@@ -105,6 +108,12 @@ impl Connection {
         let urls = config.store.replicas.iter().map(|replica| replica.url.clone()).collect();
         Ok(Self { client, cluster: config.store.cluster.clone(), urls })
     }
+}
+
+/// Checks that this release can read the records of a backup.
+fn check_format(backup: &Backup) -> Result<()> {
+    let stored = format::read(backup.get(keys::FORMAT)).with_context(|| format!("'{}' is unreadable", keys::FORMAT))?;
+    Ok(stored.map_or(Ok(()), format::check)?)
 }
 
 /// Returns the current Unix time in seconds.

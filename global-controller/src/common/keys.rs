@@ -2,6 +2,7 @@
 //!
 //! | key | value |
 //! |---|---|
+//! | `meta/format` | the format of the records, a number in every release |
 //! | `meta/epoch` | the epoch of this store, a number |
 //! | `meta/recovery` | `RecoveryRecord`: the cause and progress of the latest recovery |
 //! | `meta/hub` | `HubRecord`: whether the hub was restored, and how often users accepted a restore |
@@ -38,6 +39,8 @@
 use crds::Revision;
 use rollout_core::{MemberName, SampleKey};
 
+/// The key of the format number.
+pub(crate) const FORMAT: &str = "meta/format";
 /// The key of the epoch.
 pub(crate) const EPOCH: &str = "meta/epoch";
 /// The key of the recovery record.
@@ -67,6 +70,7 @@ const AFTER_JOURNAL: &str = "journal0";
 /// A parsed key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Key<'a> {
+    Format,
     Epoch,
     Recovery,
     Rewind,
@@ -116,6 +120,7 @@ impl<'a> Key<'a> {
         }
         let parts: Vec<&str> = key.split('/').collect();
         Some(match parts.as_slice() {
+            ["meta", "format"] => Self::Format,
             ["meta", "epoch"] => Self::Epoch,
             ["meta", "recovery"] => Self::Recovery,
             ["meta", "rewind"] => Self::Rewind,
@@ -271,6 +276,7 @@ mod tests {
     #[test]
     fn keys_round_trip() {
         let cases = [
+            (FORMAT.to_owned(), Key::Format),
             (EPOCH.to_owned(), Key::Epoch),
             (RECOVERY.to_owned(), Key::Recovery),
             (REWIND.to_owned(), Key::Rewind),

@@ -1,5 +1,8 @@
 //! Store record types that the controller defines, and helpers to encode and decode records.
 
+pub(crate) mod format;
+pub(crate) mod migrations;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -471,15 +474,16 @@ pub(crate) fn unchanged(key: String, revision: Option<u64>) -> Precondition {
     }
 }
 
-/// Decodes a JSON record. An unreadable record is logged and skipped, so that the rest of the store stays usable.
+/// Parses a record of the current or an earlier format.
+pub(crate) fn parse<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, serde_json::Error> {
+    let json = to_json(value);
+    let json = std::str::from_utf8(&json).map_err(serde::de::Error::custom)?;
+    serde_json::from_str(&migrations::migrate(key, json))
+}
+
+/// Like [`parse`], but logs the error. `None` means that the record is unreadable, and never that it is absent.
 pub(crate) fn decode<T: DeserializeOwned>(key: &str, value: &[u8]) -> Option<T> {
-    match serde_json::from_slice(&to_json(value)) {
-        Ok(value) => Some(value),
-        Err(error) => {
-            tracing::error!(key, %error, "skipping unreadable store record");
-            None
-        }
-    }
+    parse(key, value).inspect_err(|error| tracing::error!(key, %error, "unreadable store record")).ok()
 }
 
 /// The notifications of one decision, until all receivers have them. The record can outlive its rollout.

@@ -8,6 +8,7 @@ use store::TermFence;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::format::raise_format;
 use crate::cache::bus::Notification;
 use crate::context::Context;
 use crate::reconciler::HubEpochStore;
@@ -43,6 +44,11 @@ pub(crate) async fn run(context: Arc<Context>, clients: LeaderClients, stop: Can
         let term = CancellationToken::new();
         let mut tasks = JoinSet::new();
         if let Some(term_fence) = view.fence {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = wait_for_leadership_change(&mut leadership, view.fence) => continue,
+                () = raise_format(&context.store, term_fence) => {}
+            }
             tracing::info!(term = term_fence.0, "became leader");
             context.metrics.leading.set(1);
             context.caches.begin_term();

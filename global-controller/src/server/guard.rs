@@ -1,4 +1,4 @@
-//! Middleware that validates the `Host` header and counts rejected requests.
+//! Middleware that validates the `Host` header, checks the format of the store, and counts rejected requests.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -8,6 +8,8 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use super::error::ApiError;
+use crate::cache::SharedMirror;
 use crate::common::metrics::{Metrics, ResponseLabels};
 
 /// Status codes that count as rejections.
@@ -33,6 +35,16 @@ pub(crate) async fn count_rejections(
         metrics.requests_rejected.get_or_create(&labels).inc();
     }
     response
+}
+
+/// Rejects requests while the store has a newer format. Every route that writes to the store needs this.
+pub(crate) async fn require_supported_format(
+    State(mirror): State<Arc<SharedMirror>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    mirror.read().check_format().map_err(|newer| ApiError::Unavailable(newer.to_string()))?;
+    Ok(next.run(request).await)
 }
 
 /// Rejects requests whose `Host` is not loopback.

@@ -49,7 +49,8 @@ struct ConsistencyChecker {
 /// here, so that Alertmanager needs no access to the dashboard listener.
 pub(crate) fn router(context: &Context, secrets: Secrets, metrics_auth: Option<Arc<MetricsAuth>>) -> Router {
     let Context { caches, store, metrics, clock_skewed, .. } = context;
-    let webhook = alerts::route(context, secrets, &metrics.rejections.operations);
+    let webhook = alerts::route(context, secrets, &metrics.rejections.operations)
+        .route_layer(middleware::from_fn_with_state(Arc::clone(&caches.mirror), guard::require_supported_format));
     let counter_state = (Arc::clone(metrics), "operations");
     let readiness = Readiness {
         store: store.clone(),
@@ -94,6 +95,9 @@ fn with_metrics_auth(routes: Router, metrics_auth: Option<Arc<MetricsAuth>>) -> 
 /// Reports readiness. A replica is ready once the store has a leader, the replica is a Raft voter (embedded store
 /// only), the store mirror and hub cache have synced, and its clock is not skewed.
 async fn readyz(State(Readiness { store, hub, mirror, clock_skewed }): State<Readiness>) -> Response {
+    if let Err(newer) = mirror.read().check_format() {
+        return (StatusCode::SERVICE_UNAVAILABLE, newer.to_string()).into_response();
+    }
     let mut problems = Vec::new();
     if store.leadership().borrow().leader.is_none() {
         problems.push("the store has no leader");

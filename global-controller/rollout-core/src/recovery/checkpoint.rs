@@ -16,6 +16,10 @@ use crate::model::{
     RolledBackImages, RolloutState, Run, RunPhase, Stage, strategy_key,
 };
 
+/// The format of the store's records and of the checkpoint. Raise it when an earlier release would misread what this one
+/// writes, or when the same spec gets another hash.
+pub const RECORD_FORMAT: u32 = 3;
+
 /// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64
 /// KiB. Content that is omitted goes through the steps again.
 const MAX_CONTENTS: usize = 40;
@@ -24,6 +28,8 @@ const MAX_CONTENTS: usize = 40;
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Checkpoint {
+    /// The [`RECORD_FORMAT`] of the writer, or 0 for formats 1 and 2.
+    pub format: u32,
     /// The runs, oldest first.
     pub runs: Vec<SavedRun>,
     pub revisions: Revisions,
@@ -84,6 +90,7 @@ impl Checkpoint {
             return String::new();
         }
         let checkpoint = Self {
+            format: RECORD_FORMAT,
             runs: state.runs.iter().map(SavedRun::of).collect(),
             revisions: header.revisions.clone(),
             rolled_back_images: header.rolled_back_images.clone(),
@@ -95,6 +102,15 @@ impl Checkpoint {
     pub fn decode(status: &ClusterScopeRolloutStatus) -> Self {
         serde_json::from_str(&status.checkpoint).unwrap_or_default()
     }
+}
+
+/// Returns the format that the checkpoint of a status names, whatever its other fields are.
+pub fn checkpoint_format(status: &ClusterScopeRolloutStatus) -> Option<u32> {
+    #[derive(Deserialize)]
+    struct Versioned {
+        format: u32,
+    }
+    serde_json::from_str::<Versioned>(&status.checkpoint).ok().map(|versioned| versioned.format)
 }
 
 fn truncate(contents: &BTreeSet<ContentId>) -> BTreeSet<ContentId> {

@@ -344,7 +344,7 @@ impl CachedSpec {
         let raw_hash = short_sha256(json);
         // Use a distinct release string, so that this hash of the raw JSON is never compared with the hash of the
         // parsed spec.
-        let release = concat!(env!("CARGO_PKG_VERSION"), ", unread").to_owned();
+        let release = format!("{}, unread", hash_release());
         let outlines = ClusterScopeRolloutSpec::outlines_in_json(json);
         let declared = serde_json::from_str(json).ok().and_then(|spec: DeclaredScopes| spec.artifact);
         Self {
@@ -382,7 +382,13 @@ fn revision_annotations(item: &RawObject) -> Option<BTreeMap<String, String>> {
 }
 
 fn parsed_hash(spec: &ClusterScopeRolloutSpec) -> SpecHash {
-    SpecHash { release: env!("CARGO_PKG_VERSION").to_owned(), hash: spec_hash(spec) }
+    SpecHash { release: hash_release(), hash: spec_hash(spec) }
+}
+
+/// Names the releases whose hashes are comparable. An upgraded CRD can prune a field without raising the generation, which
+/// must not count as a restored hub.
+fn hash_release() -> String {
+    format!("{}, format {}", env!("CARGO_PKG_VERSION"), rollout_core::RECORD_FORMAT)
 }
 
 /// Gives access to the rollout's metadata.

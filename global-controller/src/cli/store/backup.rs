@@ -5,10 +5,10 @@ use std::io::{IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use store::backup::{self, Entries, Summary};
+use store::backup::{self, Backup, Entries, Summary};
 
 use super::output::{self, OutputFormat};
-use super::{STDIO_PATH, connect, is_outside_of_pod, now_seconds};
+use super::{STDIO_PATH, check_format, connect, is_outside_of_pod, now_seconds};
 
 /// Arguments of `store backup`.
 #[derive(Debug, clap::Args)]
@@ -60,7 +60,16 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
     Ok(())
 }
 
+/// Writes the backup. Records of a newer format are copied too, because that does not interpret them.
 async fn create_backup(arguments: &Arguments, to: &Path) -> Result<Summary> {
+    let summary = copy_store(arguments, to).await?;
+    if let Err(error) = check_format(&Backup::read(to)?) {
+        eprintln!("warning: this release cannot restore the backup: {error:#}");
+    }
+    Ok(summary)
+}
+
+async fn copy_store(arguments: &Arguments, to: &Path) -> Result<Summary> {
     if let Some(dir) = &arguments.from_dir {
         let entries = if arguments.all_entries { Entries::All } else { Entries::Committed };
         return Ok(backup::from_data_dir(dir, entries, to, &std::env::temp_dir(), now_seconds())?);

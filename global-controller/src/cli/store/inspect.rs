@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 use store::backup::{self, Backup};
 
-use super::{ConfigArguments, Connection, output};
+use super::{ConfigArguments, Connection, check_format, output};
 use crate::common::records;
 
 /// Arguments of `store inspect`.
@@ -23,6 +23,7 @@ pub(super) async fn run(arguments: Arguments) -> Result<()> {
     let file = dir.path().join("backup");
     backup::fetch(&client, &cluster, &urls, &file).await?;
     let contents = Backup::read(&file)?;
+    check_format(&contents).context("cannot inspect the store")?;
     let found = contents.get(&key).with_context(|| format!("key '{key}' not found"))?;
     output::write_stdout(&records::to_json(&found.value))
 }

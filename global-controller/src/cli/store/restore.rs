@@ -9,7 +9,7 @@ use store::restore::{self, Request};
 use tempfile::NamedTempFile;
 
 use super::output::{self, OutputFormat};
-use super::{ConfigArguments, STDIO_PATH, now_seconds};
+use super::{ConfigArguments, STDIO_PATH, check_format, now_seconds};
 use crate::common::keys;
 
 /// Arguments of `store restore`.
@@ -53,6 +53,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
     let stdin_file = (from.as_os_str() == STDIO_PATH).then(read_stdin).transpose()?;
     let from = stdin_file.as_ref().map_or(from.as_path(), NamedTempFile::path);
     let backup = Backup::read(from).context("invalid backup; nothing was changed")?;
+    check_format(&backup).context("cannot restore the backup; nothing was changed")?;
     let highest_epoch = (*known_epoch).max(backup.summary().epoch).max(assignment_epoch(&backup)?);
     let epoch = restore::next_epoch(now_seconds(), highest_epoch);
     let replica = config.store.replicas.iter().find(|replica| replica.id == config.id);

@@ -95,6 +95,23 @@ async fn offline_backup_restores_with_an_epoch_above_the_stored_one() {
     store.close().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_of_a_newer_format_is_not_restored() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = open_store(&config(dir.path(), "old")).await;
+    let newer = rollout_core::RECORD_FORMAT + 1;
+    let put = Op::Put { key: keys::FORMAT.to_owned(), value: newer.to_string().into() };
+    store.txn(None, Vec::new(), vec![put]).await.unwrap();
+    store.close().await;
+
+    let root = dir.path().display();
+    run(parse(&format!("backup --from-dir {root}/old --all-entries --to {root}/backup")).unwrap()).await.unwrap();
+    let restore = format!("restore --config {} --from {root}/backup", config(dir.path(), "new").display());
+    let error = run(parse(&restore).unwrap()).await.unwrap_err();
+    assert_eq!(error.downcast_ref(), Some(&format::NewerFormat(newer)));
+    assert!(!dir.path().join("new").exists());
+}
+
 #[tokio::test]
 async fn restore_is_rejected_for_etcd() {
     let dir = tempfile::tempdir().unwrap();

@@ -11,14 +11,13 @@ use crds::{DecisionRecord, Fence, Intent, Report, Revision, RolloutAssignment, R
 use rollout_core::{
     Claim, ClaimTable, Header, MemberPhase, MemberRecord, ReceivedAlert, RunHistoryEntry, Sample, Target,
 };
-use serde::de::DeserializeOwned;
 use store::KeyValue;
 
 use super::Violation;
 use crate::common::keys::{self, Key};
 use crate::common::records::{
     AheadRecord, ClaimsRecord, EnrollmentRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, ReachabilityRecord,
-    RecoveryRecord, RewindEvidence, to_json,
+    RecoveryRecord, RewindEvidence, parse,
 };
 use crate::reconciler::{ARCHIVE_INTERVAL, RETAINED_DECISIONS};
 
@@ -81,25 +80,28 @@ impl StoreIndex {
             self.unknown_keys += 1;
             return;
         };
-        if let Err(error) = self.add_record(&key, &item.value) {
+        if let Err(error) = self.add_record(&key, item) {
             self.decode_failures.push(Violation::new(&item.key, format!("failed to decode value: {error}")));
         }
     }
 
-    fn add_record(&mut self, key: &Key<'_>, value: &[u8]) -> Result<(), serde_json::Error> {
+    fn add_record(&mut self, key: &Key<'_>, item: &KeyValue) -> Result<(), serde_json::Error> {
+        let KeyValue { key: name, value, .. } = item;
         match *key {
-            Key::Epoch => self.epoch = Some(decode(value)?),
-            Key::Recovery => drop(decode::<RecoveryRecord>(value)?),
-            Key::Rewind => drop(decode::<RewindEvidence>(value)?),
-            Key::Hub => drop(decode::<HubRecord>(value)?),
-            Key::UploadComplete { .. } => drop(decode::<i64>(value)?),
-            Key::Enrollment { .. } => drop(decode::<EnrollmentRecord>(value)?),
-            Key::Binding { .. } => drop(decode::<crate::common::records::BindingRecord>(value)?),
-            Key::ObservedCluster { .. } => drop(decode::<crate::common::records::ObservedCluster>(value)?),
-            Key::Ahead { .. } => drop(decode::<AheadRecord>(value)?),
-            Key::UploadedAssignment { .. } => drop(decode::<RolloutAssignment>(value)?),
+            Key::Format => drop(parse::<u32>(name, value)?),
+            Key::Epoch => self.epoch = Some(parse(name, value)?),
+            Key::Recovery => drop(parse::<RecoveryRecord>(name, value)?),
+            Key::Rewind => drop(parse::<RewindEvidence>(name, value)?),
+            Key::Hub => drop(parse::<HubRecord>(name, value)?),
+            Key::UploadComplete { .. } => drop(parse::<i64>(name, value)?),
+            Key::Enrollment { .. } => drop(parse::<EnrollmentRecord>(name, value)?),
+            Key::Binding { .. } => drop(parse::<crate::common::records::BindingRecord>(name, value)?),
+            Key::ObservedCluster { .. } => drop(parse::<crate::common::records::ObservedCluster>(name, value)?),
+            Key::Ahead { .. } => drop(parse::<AheadRecord>(name, value)?),
+            Key::UploadedAssignment { .. } => drop(parse::<RolloutAssignment>(name, value)?),
             Key::Header { uid } => {
-                let HeaderRecord { header: Header { name, decisions, finalizer_released, .. }, run } = decode(value)?;
+                let HeaderRecord { header: Header { name, decisions, finalizer_released, .. }, run } =
+                    parse(name, value)?;
                 let revision = run.map(|run| run.revision);
                 self.headers.insert(
                     uid.to_owned(),
@@ -107,48 +109,49 @@ impl StoreIndex {
                 );
             }
             Key::Plan { uid } => {
-                let PlanRecord { earlier, .. } = decode(value)?;
+                let PlanRecord { earlier, .. } = parse(name, value)?;
                 self.plans.insert(uid.to_owned(), earlier.into_iter().map(|run| run.revision).collect());
             }
             Key::History { uid } => {
-                let runs: Vec<RunHistoryEntry> = decode(value)?;
+                let runs: Vec<RunHistoryEntry> = parse(name, value)?;
                 self.run_revisions.insert(uid.to_owned(), runs.into_iter().map(|run| run.revision).collect());
             }
             Key::Payload { uid, revision } => {
-                let hash = Revision::of(&decode(value)?);
+                let hash = Revision::of(&parse(name, value)?);
                 self.payloads.insert((uid.to_owned(), Revision(revision.into())), hash);
             }
             Key::Member { uid, member } => {
-                let MemberRecord { phase, .. } = decode(value)?;
+                let MemberRecord { phase, .. } = parse(name, value)?;
                 self.member_phases.insert((uid.to_owned(), member.to_owned()), phase);
             }
             Key::Assignment { member, rollout } => {
-                self.assignments.insert((member.to_owned(), rollout.to_owned()), AssignmentFacts::of(decode(value)?));
+                self.assignments
+                    .insert((member.to_owned(), rollout.to_owned()), AssignmentFacts::of(parse(name, value)?));
             }
             Key::Report { member, rollout } => {
-                let Report { status, .. } = decode(value)?;
+                let Report { status, .. } = parse(name, value)?;
                 self.reports.insert((member.to_owned(), rollout.to_owned()), status.fence);
             }
             Key::Info { .. } => {
-                decode::<crds::AgentInfo>(value)?;
+                parse::<crds::AgentInfo>(name, value)?;
             }
-            Key::Problem { .. } => drop(decode::<crds::AgentProblem>(value)?),
+            Key::Problem { .. } => drop(parse::<crds::AgentProblem>(name, value)?),
             Key::Reachability { .. } => {
-                decode::<ReachabilityRecord>(value)?;
+                parse::<ReachabilityRecord>(name, value)?;
             }
             Key::Claims { uid } => {
-                let record: ClaimsRecord = decode(value)?;
+                let record: ClaimsRecord = parse(name, value)?;
                 self.claims.insert(uid.to_owned(), (record.holder.clone(), record.to_table()));
             }
             Key::Sample { uid, .. } => {
-                decode::<Sample>(value)?;
+                parse::<Sample>(name, value)?;
                 self.uids_with_samples.insert(uid.to_owned());
             }
-            Key::Retained { .. } => drop(decode::<rollout_core::RetainedState>(value)?),
-            Key::Alert { .. } => drop(decode::<ReceivedAlert>(value)?),
-            Key::Outbox => drop(decode::<OutboxRecord>(value)?),
+            Key::Retained { .. } => drop(parse::<rollout_core::RetainedState>(name, value)?),
+            Key::Alert { .. } => drop(parse::<ReceivedAlert>(name, value)?),
+            Key::Outbox => drop(parse::<OutboxRecord>(name, value)?),
             Key::Decision { uid, number } => {
-                decode::<DecisionRecord>(value)?;
+                parse::<DecisionRecord>(name, value)?;
                 self.decisions.entry(uid.to_owned()).or_default().insert(number);
             }
             // No record refers to these.
@@ -360,10 +363,6 @@ impl AssignmentFacts {
 
 fn revision_to_generation(revision: u64) -> i64 {
     i64::try_from(revision).unwrap_or(i64::MAX)
-}
-
-fn decode<T: DeserializeOwned>(value: &[u8]) -> Result<T, serde_json::Error> {
-    serde_json::from_slice(&to_json(value))
 }
 
 #[cfg(test)]
