@@ -51,6 +51,9 @@ pub(super) struct RolloutView {
     /// Whether the accepted revision succeeded without analysis.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub not_measured: bool,
+    /// What the gate passed over for the accepted revision.
+    #[serde(skip)]
+    pub unmeasured: Vec<String>,
     pub paused: bool,
     pub run: i64,
     /// Name of the current stage. Empty for a rollout without stages.
@@ -249,6 +252,7 @@ impl RolloutView {
             queued_revision: status.queued_revision,
             expedited_by: status.expedited_by,
             not_measured: status.not_measured,
+            unmeasured: status.unmeasured,
             strategy: status.strategy,
             analysis_templates: status.analysis_templates,
             rollback: status.rollback,

@@ -155,6 +155,12 @@ impl<'a> RunFocus<'a> {
         self.gate.is_some_and(|gate| gate.mode.is_some())
     }
 
+    fn describe_unmeasured(&self) -> Option<String> {
+        let gaps = &self.rollout.unmeasured;
+        (self.phase == Some(Phase::Succeeded) && !gaps.is_empty())
+            .then(|| format!("Not measured: {}.", gaps.join("; ")))
+    }
+
     /// Returns the style and the words that say how the run is going. Only passing measurements make it green.
     pub fn verdict(&self) -> Value {
         let usual = Style::State(self.state);
@@ -220,7 +226,7 @@ impl<'a> RunFocus<'a> {
                 Some(waiting) if !is_routine(waiting) || waiting.reason == Reason::MemberHealth => {
                     Advice::new(&waiting.message, &[]).about(self.title())
                 }
-                _ => Advice::new("Nothing to do.", &[]),
+                _ => Advice::new(self.describe_unmeasured().as_deref().unwrap_or("Nothing to do."), &[]),
             },
         }
     }
@@ -285,6 +291,7 @@ impl<'a> RunFocus<'a> {
         lines.extend(status.or(self.rollout.degraded.as_deref()).map(Text::from));
         lines.extend(self.outlook.and_then(evidence_of).or(of_gate).map(|evidence| Text(capitalize(evidence))));
         lines.extend(warnings.iter().cloned().map(Text));
+        lines.extend(self.describe_unmeasured().map(Text));
         lines.retain(|line| !sentence.0.starts_with(&line.0));
 
         let gate_queries = self.gate.map(|gate| gate.queries.as_slice()).unwrap_or_default();

@@ -209,6 +209,12 @@ fn first_next_step_of_a_hold_is_its_button_or_its_second_sentence() {
 }
 
 #[test]
+fn success_names_what_the_gate_passed_over() {
+    let run = latest_run(&view_with_status(&json!({"phase": "Succeeded", "run": 1, "unmeasured": ["alerts"]})));
+    assert_eq!(run["advice"]["sentence"], json!(["Not measured: alerts."]));
+}
+
+#[test]
 fn only_passing_measurements_make_a_run_green() {
     use rollout_core::Outlook;
     let slow = Outlook::Metric { metric: "mean-duration".into(), message: "m000 is slow".into() };
