@@ -19,6 +19,11 @@ pub enum Error {
     /// A tag is not defined in this version.
     #[error("'{field}' has unknown value {found}")]
     Unknown { field: &'static str, found: u64 },
+    /// The input has a newer encoding version.
+    #[error(
+        "'{field}' is {found}, but this version supports up to {supported}; use the version that wrote it, or a later one"
+    )]
+    Newer { field: &'static str, found: u8, supported: u8 },
     /// A text field is not valid UTF-8.
     #[error("'{field}' is not valid UTF-8")]
     NotUtf8 { field: &'static str },
@@ -79,6 +84,9 @@ impl Reader {
     /// Reads an encoding version byte, which must equal `expected`.
     pub(crate) fn version(&mut self, field: &'static str, expected: u8) -> Result<(), Error> {
         let found = self.u8(field)?;
+        if found > expected {
+            return Err(Error::Newer { field, found, supported: expected });
+        }
         if found == expected { Ok(()) } else { Err(Error::Unknown { field, found: found.into() }) }
     }
 

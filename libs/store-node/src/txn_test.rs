@@ -33,7 +33,7 @@ fn key_length_and_size_limits_are_enforced() {
 fn newer_encoding_version_is_rejected() {
     let mut bytes = Txn::new(None, vec![], vec![put("a", b"1")]).unwrap().encode();
     bytes[0] = 9;
-    assert!(matches!(Txn::decode(bytes.into()), Err(Error::Codec(codec::Error::Unknown { .. }))));
+    assert!(matches!(Txn::decode(bytes.into()), Err(Error::Codec(codec::Error::Newer { found: 9, supported: 1, .. }))));
 }
 
 proptest! {

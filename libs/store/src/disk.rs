@@ -1,6 +1,7 @@
 //! A replica's data directory: identity, WAL, snapshots, and the journal with its index.
 
 pub(crate) mod files;
+pub(crate) mod format;
 pub(crate) mod identity;
 pub(crate) mod recover;
 pub(crate) mod repair;

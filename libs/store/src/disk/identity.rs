@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::format::NewerFormat;
 use super::{Layout, files};
 
 const FORMAT: u32 = 1;
@@ -25,8 +26,8 @@ pub enum Error {
     #[error("failed to parse the identity file")]
     Format(#[from] serde_json::Error),
     /// The data directory was created by a newer version.
-    #[error("data directory has format {found}, but this version supports format {FORMAT}")]
-    Version { found: u32 },
+    #[error(transparent)]
+    Newer(#[from] NewerFormat),
     /// The directory contains replica state but no identity file.
     #[error(
         "data directory contains '{found}' but no 'identity.json'; restore that file, or empty the directory and add \
@@ -101,6 +102,12 @@ pub(crate) struct Identity {
     pub(crate) restored: Option<RestoreMarker>,
 }
 
+/// The one field that the identity files of all formats have.
+#[derive(Deserialize)]
+struct FormatField {
+    format: u32,
+}
+
 impl Identity {
     /// Reads and validates the directory's identity, or creates one with a new incarnation.
     pub(crate) fn open(layout: &Layout, cluster: &str, id: &str, raft_id: u64) -> Result<Self, Error> {
@@ -127,8 +134,12 @@ impl Identity {
 
     /// Reads a directory's identity without checking its owner.
     pub(crate) fn read(layout: &Layout) -> Result<Self, Error> {
-        let identity: Self = serde_json::from_slice(&fs::read(layout.identity_file())?)?;
-        if identity.format == FORMAT { Ok(identity) } else { Err(Error::Version { found: identity.format }) }
+        let bytes = fs::read(layout.identity_file())?;
+        let FormatField { format: found } = serde_json::from_slice(&bytes)?;
+        if found > FORMAT {
+            return Err(NewerFormat { kind: "data directory", found, supported: FORMAT }.into());
+        }
+        Ok(serde_json::from_slice(&bytes)?)
     }
 
     fn check(&self, cluster: &str, id: &str, raft_id: u64) -> Result<(), Error> {

@@ -3,9 +3,12 @@
 //! Lost or corrupt data starts a [`Repair`] if there are other voters: the replica gets the lost entries from the
 //! leader again, and does not vote until it has them.
 
+use std::path::PathBuf;
+
 use store_node::{Batch, Entry, HardState, Membership, Position, Repair, SnapshotMeta, Table};
 use tokio_util::sync::CancellationToken;
 
+use super::format::{self, NewerFormat};
 use super::repair::{self, RepairMarker};
 use super::snapshot::SnapshotFile;
 use super::space::WalSpace;
@@ -29,6 +32,9 @@ pub enum Error {
     /// The data directory cannot be read or written.
     #[error("failed to access the data directory")]
     Io(#[from] std::io::Error),
+    /// A newer version wrote a snapshot or a journal file.
+    #[error("failed to read '{path}'")]
+    Newer { path: PathBuf, source: NewerFormat },
     /// The store was bootstrapped, but no snapshot is readable.
     #[error("no readable snapshot among {files} files: {problems}")]
     NoSnapshot { files: usize, problems: String },
@@ -160,6 +166,11 @@ struct NewestSnapshot {
 /// Loads the snapshot and WAL of a replica that belongs to a store. Starts a repair for any loss that peers can
 /// restore.
 pub(crate) fn recover(layout: &Layout, options: &Options) -> Result<RecoveredState, Error> {
+    for (magic, dir) in [(format::SNAPSHOT, layout.snapshots_dir()), (format::JOURNAL_FILE, layout.journal_dir())] {
+        if let Some((path, source)) = magic.find_newer_file(&dir)? {
+            return Err(Error::Newer { path, source });
+        }
+    }
     snapshot::remove_temporary(&layout.snapshots_dir())?;
     let newest_snapshot = load_newest_snapshot(layout);
     let has_peers = options.has_peers(&newest_snapshot);

@@ -24,6 +24,8 @@ use std::path::PathBuf;
 
 use store_node::{Entry, HardState, Position};
 
+use super::format::NewerFormat;
+
 pub(crate) use writer::Wal;
 
 /// Segment size. Small enough that compaction frees space soon after a snapshot and that zero-filling takes about 30 ms
@@ -46,6 +48,9 @@ pub enum Error {
     /// Fsynced records are unreadable.
     #[error("{0}")]
     Corrupt(Box<Corruption>),
+    /// A newer version wrote a record.
+    #[error("failed to read '{path}'")]
+    Newer { path: PathBuf, source: NewerFormat },
     /// A record has a valid checksum but cannot be decoded. A newer version wrote it.
     #[error("failed to decode a WAL record")]
     Codec(#[from] store_node::CodecError),

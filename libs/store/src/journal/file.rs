@@ -20,9 +20,10 @@ use sha2::{Digest as _, Sha256};
 use store_node::{CodecError, KeyValue, MAX_KEY_BYTES, MAX_TXN_BYTES, Reader, Writer};
 
 use super::RecordKey;
+use crate::disk::format::{self, NewerFormat};
 use crate::disk::{files, journal_file_path};
 
-const MAGIC: [u8; 8] = *b"FSTJRNL1";
+const MAGIC: [u8; 8] = format::JOURNAL_FILE.bytes;
 /// Target block size. Reading one record decompresses its whole block.
 const BLOCK_BYTES: usize = 64 * 1024;
 /// A block can exceed [`BLOCK_BYTES`] by one record with a maximum-size value.
@@ -41,6 +42,8 @@ pub(crate) enum Error {
     Corrupt { detail: &'static str },
     #[error("journal file is corrupt")]
     Codec(#[from] CodecError),
+    #[error(transparent)]
+    Newer(#[from] NewerFormat),
 }
 
 const fn corrupt(detail: &'static str) -> Error {
@@ -222,13 +225,14 @@ pub(crate) fn read_block_records(path: &Path, offset: u64) -> Result<Vec<KeyValu
 
 /// Reads a whole file, verifies it against its footer, and returns its index.
 pub(crate) fn verify(path: &Path) -> Result<FileIndex, Error> {
-    let index = read_index(path)?;
     let mut file = File::open(path)?;
     let mut magic = [0; MAGIC.len()];
     file.read_exact(&mut magic)?;
+    format::JOURNAL_FILE.check_not_newer(&magic)?;
     if magic != MAGIC {
         return Err(corrupt("invalid magic number"));
     }
+    let index = read_index(path)?;
     let mut sum = Sha256::new();
     let mut offsets: Vec<u64> = index.partitions.iter().map(|partition| partition.offset).collect();
     offsets.dedup();

@@ -3,8 +3,10 @@
 use bytes::Bytes;
 use store_node::{CodecError, Entry, HardState, Position, Reader, Writer, entry_bytes, read_entry, write_entry};
 
+use crate::disk::format::{self, NewerFormat};
+
 /// Starts every record. Together with the random WAL ID, it keeps client data from being mistaken for a record.
-const MAGIC: [u8; 4] = *b"FWR1";
+const MAGIC: [u8; 4] = format::WAL_RECORD.bytes;
 pub(super) const HEADER_BYTES: usize = 104;
 /// Record alignment, which makes scanning for records cheap.
 pub(super) const ALIGNMENT: usize = 8;
@@ -138,6 +140,21 @@ impl RecordView {
 /// Returns true if `bytes` appears to start with a record of this segment, even an unreadable one.
 pub(super) fn has_record_prefix(bytes: &[u8], segment: u64) -> bool {
     bytes.starts_with(&MAGIC) && u64_at(bytes, 24) == Some(segment)
+}
+
+/// Fails if a record of a newer format starts at `offset` of a segment.
+///
+/// In a recycled segment, old client data follows the last record and may look like any magic. So a newer format must
+/// start a new segment, or keep the positions of the WAL ID and the segment number.
+pub(super) fn check_not_newer(
+    bytes: &[u8],
+    offset: usize,
+    wal_id: Option<u64>,
+    segment: u64,
+) -> Result<(), NewerFormat> {
+    let rest = bytes.get(offset..).unwrap_or_default();
+    let is_record = offset == 0 || (u64_at(rest, 16) == wal_id && u64_at(rest, 24) == Some(segment));
+    if is_record { format::WAL_RECORD.check_not_newer(rest) } else { Ok(()) }
 }
 
 /// Returns the offsets, from `from` on, at which a record could start. Skips zero-filled pages.

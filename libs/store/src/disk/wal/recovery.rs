@@ -82,6 +82,8 @@ impl Scan {
             file.highest_index = file.highest_index.max(entries.last().map_or(0, |entry| entry.index));
             self.accept_record(view.header, entries);
         }
+        record::check_not_newer(bytes, file.end, self.wal_id, number)
+            .map_err(|source| Error::Newer { path: file.path.clone(), source })?;
         let rest = bytes.get(file.end..).unwrap_or_default();
         file.record_starts_at_end = record::has_record_prefix(rest, number);
         for candidate in record::candidate_offsets(bytes, file.end) {
