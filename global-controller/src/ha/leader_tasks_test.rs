@@ -43,7 +43,7 @@ async fn term_starts_with_relist_and_shuts_down_cleanly_while_hub_hangs() {
 
 #[tokio::test]
 async fn term_ends_when_leadership_is_lost_and_regained_between_two_polls() {
-    let view = |term| store::Leadership { leader: None, url: None, term, fence: Some(TermFence(term)) };
+    let view = |term| store::Leadership { term, fence: Some(TermFence(term)), ..store::Leadership::default() };
     let (sender, mut leadership) = tokio::sync::watch::channel(view(1));
     let mut term_end = std::pin::pin!(wait_for_leadership_change(&mut leadership, Some(TermFence(1))));
     assert!(term_end.as_mut().now_or_never().is_none());

@@ -102,6 +102,9 @@ async fn readyz(State(Readiness { store, hub, mirror, clock_skewed }): State<Rea
     if store.leadership().borrow().leader.is_none() {
         problems.push("the store has no leader");
     }
+    if store.leadership().borrow().stalled {
+        problems.push("this replica cannot store the leader's changes");
+    }
     // A rolling restart takes down the next replica as soon as this one is ready. If this replica could not vote yet,
     // the store could lose its quorum.
     if store.embedded().is_some_and(|replica| !replica.is_voter()) {

@@ -43,6 +43,23 @@ pub enum Input {
     /// Sets whether this replica is eligible to lead. An ineligible replica transfers leadership and does not start
     /// elections, but still votes and acknowledges entries.
     SetEligible(bool),
+    /// Sets whether this replica can write.
+    SetDiskState(DiskState),
+}
+
+/// Whether a replica can write its WAL.
+///
+/// A replica that cannot write transfers leadership to one that can. It leads only while there is none, so that reads
+/// continue. The caller must reject its proposals.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DiskState {
+    /// The replica can write.
+    #[default]
+    Writable,
+    /// The WAL cannot grow. Its remaining space is for another leader's entries.
+    Full,
+    /// The replica cannot store another leader's entries either. The caller must drop them.
+    Stalled,
 }
 
 /// A request to send a snapshot file to a follower.
@@ -66,6 +83,8 @@ pub struct ReplicaView {
     /// The leader-term fence for writes. Set if this replica is the leader and has applied everything committed before
     /// its term.
     pub fence: Option<TermFence>,
+    /// True on a follower that cannot store the leader's entries, so that its state falls behind.
+    pub stalled: bool,
 }
 
 /// The work that a step produces. It can be performed concurrently and in any order, except that batches must be

@@ -27,7 +27,7 @@ pub use config::InjectedBug;
 pub use config::{Config, SnapshotPolicy};
 pub use entry::{entry_bytes, is_membership_change, read_entry, write_entry};
 pub use interface::ProposalOutcome;
-pub use interface::{Input, Outputs, ReplicaView, SnapshotRequest};
+pub use interface::{DiskState, Input, Outputs, ReplicaView, SnapshotRequest};
 pub use log::Batch;
 pub use membership::change::{MembershipChange, MembershipOutcome, MembershipRejection};
 pub use membership::{

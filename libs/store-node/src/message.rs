@@ -121,8 +121,12 @@ impl PeerMessage {
 
     /// Returns true if the message appends entries, which need WAL space.
     pub fn has_entries(&self) -> bool {
-        self.0.get_msg_type() == MessageType::MsgAppend && !self.0.get_entries().is_empty()
+        has_entries(&self.0)
     }
+}
+
+pub(crate) fn has_entries(message: &Message) -> bool {
+    message.get_msg_type() == MessageType::MsgAppend && !message.get_entries().is_empty()
 }
 
 impl SnapshotMessage {

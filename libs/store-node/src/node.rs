@@ -3,6 +3,7 @@
 //! In this module, "fence" means the leader-term fence ([`TermFence`]). A replica is "under repair" while it recovers
 //! log entries that it lost.
 
+mod candidacy;
 mod fsync_queue;
 mod liveness;
 pub(crate) mod membership;
@@ -17,10 +18,11 @@ use raft::eraftpb::{Entry, HardState, Message, MessageType};
 use raft::{RawNode, SnapshotStatus, StateRole};
 
 use crate::config::Config;
-use crate::interface::{Input, Outputs, ReplicaView};
+use crate::interface::{DiskState, Input, Outputs, ReplicaView};
 use crate::log::MemoryLog;
 use crate::membership::Membership;
 use crate::message::SnapshotMessage;
+use crate::node::candidacy::Candidacy;
 use crate::node::fsync_queue::FsyncQueue;
 use crate::node::liveness::Liveness;
 use crate::node::membership::ChangeRequests;
@@ -77,9 +79,7 @@ pub struct Node<S> {
     /// The compaction index to persist with the next batch.
     pub(crate) first_retained: Option<u64>,
 
-    /// If false, this replica transfers leadership, publishes no leader-term fence, and starts an election only if it
-    /// holds entries that the candidates lack.
-    eligible: bool,
+    pub(crate) candidacy: Candidacy,
     pub(crate) repair: Option<RepairProgress>,
     view: ReplicaView,
 }
@@ -120,7 +120,7 @@ impl<S: StateMachine> Node<S> {
             received_snapshot: None,
             snapshots: SnapshotSchedule::new(config.snapshots),
             first_retained: None,
-            eligible: true,
+            candidacy: Candidacy::default(),
             repair: None,
             view: ReplicaView::default(),
             config,
@@ -142,6 +142,8 @@ impl<S: StateMachine> Node<S> {
         }
         self.process_all_ready(&mut out)?;
         self.complete_repair_if_caught_up(&mut out);
+        self.report_candidacy(&mut out);
+        self.withhold_data_from_stalled_followers(&mut out);
         out.reads = self.reads.take_ready(self.state.applied().index);
         let view = self.current_view();
         if view != self.view {
@@ -192,7 +194,8 @@ impl<S: StateMachine> Node<S> {
             Input::StartElection if self.repair.is_some() => {}
             Input::StartElection => drop(self.raw.campaign()),
             Input::TransferLeadership => self.transfer_leadership(),
-            Input::SetEligible(eligible) => self.eligible = eligible,
+            Input::SetEligible(eligible) => self.candidacy.is_ineligible = !eligible,
+            Input::SetDiskState(disk) => self.candidacy.disk = disk,
         }
         Ok(())
     }
@@ -211,23 +214,9 @@ impl<S: StateMachine> Node<S> {
             // Raft is not ticked during a repair: a follower's ticks only trigger elections.
             self.request_repair(out);
         } else if !self.fsync_queue.is_installing_snapshot() {
-            if !self.eligible {
-                self.avoid_leadership();
-            }
+            self.avoid_leadership_if_declining();
             self.raw.tick();
         }
-    }
-
-    /// Keeps an ineligible replica from leading: a leader transfers leadership, and a follower's election timer is
-    /// capped below its timeout.
-    ///
-    /// The timer is not reset to zero, because a replica that recently saw a leader denies its vote.
-    fn avoid_leadership(&mut self) {
-        if self.is_leader() {
-            return self.transfer_leadership();
-        }
-        let raft = &mut self.raw.raft;
-        raft.election_elapsed = raft.election_elapsed.min(raft.election_timeout());
     }
 
     /// Handles a peer message. Drops messages that no correct replica sends and that would make raft panic.
@@ -242,30 +231,19 @@ impl<S: StateMachine> Node<S> {
             || match message.get_msg_type() {
                 MessageType::MsgHeartbeat => message.commit > last,
                 MessageType::MsgAppendResponse => !message.reject && message.index > last,
-                MessageType::MsgTimeoutNow => self.fsync_queue.is_installing_snapshot() || !self.eligible,
+                MessageType::MsgTimeoutNow => self.fsync_queue.is_installing_snapshot() || self.candidacy.declines(),
                 _ => false,
             };
-        let must_start_election = !rejected && self.must_start_election_despite_ineligibility(&message);
+        let must_start_election = !rejected && self.must_start_election_despite_declining(&message);
+        if !rejected && message.get_msg_type() == MessageType::MsgHeartbeatResponse {
+            self.candidacy.record_heartbeat_response(&message);
+        }
         if !rejected && self.raw.step(message).is_ok() && self.membership.contains(from) {
             self.liveness.record_message(from, self.ticks);
         }
         if must_start_election {
             let _ = self.raw.campaign();
         }
-    }
-
-    /// Returns true if this replica is ineligible but holds entries that a candidate lacks, so the candidate cannot
-    /// win.
-    ///
-    /// This replica then leads without a fence until another one has caught up. Otherwise no leader could ever be
-    /// elected.
-    fn must_start_election_despite_ineligibility(&self, message: &Message) -> bool {
-        let raft = &self.raw.raft;
-        let knows_leader = raft.leader_id != raft::INVALID_ID && raft.election_elapsed < raft.election_timeout();
-        !self.eligible
-            && !knows_leader
-            && message.get_msg_type() == MessageType::MsgRequestPreVote
-            && !raft.raft_log.is_up_to_date(message.index, message.log_term)
     }
 
     fn handle_snapshot(&mut self, message: SnapshotMessage, table: Table) {
@@ -294,45 +272,16 @@ impl<S: StateMachine> Node<S> {
         self.first_retained = Some(older.position.index + 1);
     }
 
-    /// Transfers leadership to the most up-to-date voter.
-    pub(crate) fn transfer_leadership(&mut self) {
-        if self.is_leader()
-            && let Some(target) = self.transfer_target()
-        {
-            self.raw.transfer_leader(target);
-        }
-    }
-
-    /// Returns the most up-to-date reachable voter other than this replica.
-    pub(crate) fn transfer_target(&self) -> Option<u64> {
-        let progress = self.raw.raft.prs();
-        let mut best = None;
-        for (id, peer) in progress.iter() {
-            if *id != self.config.raft_id && peer.recent_active && progress.conf().voters().contains(*id) {
-                best = best.max(Some((peer.matched, *id)));
-            }
-        }
-        best.map(|(_, id)| id)
-    }
-
-    /// Replaces raft's random election timeout with the deterministic one. Must be called after anything that can
-    /// change the term or make raft draw a new timeout, so that the next tick uses this value.
-    pub(crate) fn override_election_timeout(&mut self) {
-        let term_timeout = self.config.election_timeout(self.raw.raft.term);
-        // The capped timer of an ineligible replica never reaches the maximum timeout.
-        let timeout = if self.eligible { term_timeout } else { Config::max_election_timeout() };
-        self.raw.raft.set_randomized_election_timeout(timeout);
-    }
-
     fn current_view(&self) -> ReplicaView {
         let raft = &self.raw.raft;
         // A sole voter leads even when it is ineligible.
-        let may_lead = self.eligible || self.membership.voters.len() == 1;
+        let may_lead = !self.candidacy.is_ineligible || self.membership.voters.len() == 1;
         let caught_up = may_lead && self.is_leader() && self.state.applied().term == raft.term;
         ReplicaView {
             leader: (raft.leader_id != raft::INVALID_ID).then_some(raft.leader_id),
             term: raft.term,
             fence: caught_up.then_some(TermFence(raft.term)),
+            stalled: self.candidacy.disk == DiskState::Stalled && !self.is_leader(),
         }
     }
 }

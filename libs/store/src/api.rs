@@ -74,6 +74,24 @@ pub struct Leadership {
     /// The leader-term fence for writes. Set if this replica is the leader and has applied everything committed before
     /// its term.
     pub fence: Option<TermFence>,
+    /// True on a follower that cannot store the leader's entries. Its watches fall behind, and its reads time out.
+    pub stalled: bool,
+}
+
+impl Leadership {
+    /// Returns true if this replica is the leader or receives its changes.
+    pub fn follows_leader(&self) -> bool {
+        self.leader.is_some() && !self.stalled
+    }
+}
+
+/// A replica that cannot write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnwritableReplica {
+    /// The replica's name, or `etcd` for an external etcd.
+    pub id: String,
+    /// The error, with its evidence.
+    pub reason: String,
 }
 
 /// An event delivered to a watcher.

@@ -10,19 +10,22 @@ mod threads;
 mod transport;
 mod watcher;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use axum::Router;
+use futures::future::join_all;
 use store_node::{Op, Precondition, TermFence, TxnOutcome, VersionedValue};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::api::{Leadership, MAX_PAGE, Page, READ_DEADLINE, ReadError, Watch, WriteError};
+use crate::api::{Leadership, MAX_PAGE, Page, READ_DEADLINE, ReadError, UnwritableReplica, Watch, WriteError};
 use crate::config::{Config, OpenError, Tuning};
 use crate::journal::{self, JournalPage, JournalPartition};
 use replica::ReplicaState;
 use replica::inbox::Command;
+use transport::hello;
 
 /// Stops the threads when the last handle is dropped without [`EmbeddedStore::close`].
 struct AbortOnDrop(Arc<ReplicaState>);
@@ -152,6 +155,15 @@ impl EmbeddedStore {
     /// Returns the epoch of the applied state. It is 1 in a new store and increases with each restore.
     pub fn epoch(&self) -> u64 {
         self.shared.table.read().epoch()
+    }
+
+    pub(crate) async fn unwritable_replicas(&self) -> Vec<UnwritableReplica> {
+        let peers = self.shared.known_peers();
+        let responses = join_all(peers.iter().map(|peer| hello::handshake(&self.shared, peer))).await;
+        let mut errors: BTreeMap<_, _> =
+            responses.into_iter().flatten().map(|hello| (hello.id, hello.write_error)).collect();
+        errors.insert(self.shared.config.own_replica.id.clone(), self.shared.write_error());
+        errors.into_iter().filter_map(|(id, error)| Some(UnwritableReplica { id, reason: error? })).collect()
     }
 
     pub(crate) fn shared(&self) -> &ReplicaState {

@@ -12,6 +12,7 @@ mod lease;
 mod reading;
 mod transaction;
 mod watching;
+mod write_probe;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +58,8 @@ struct EtcdState {
     /// Canceled when the store closes. No new work starts afterwards.
     closed: CancellationToken,
     election: Mutex<Option<JoinHandle<()>>>,
+    /// The reason why etcd rejected the last write probe.
+    write_error: Mutex<Option<String>>,
 }
 
 /// A handle to the etcd backend. Clones share one connection and one election.
@@ -80,10 +83,12 @@ impl Etcd {
             resigned: CancellationToken::new(),
             closed: closed.clone(),
             election: Mutex::new(None),
+            write_error: Mutex::new(None),
         });
         let election = tokio::spawn(Election::new(Arc::clone(&shared), &config).run());
         *shared.election.lock() = Some(election);
         tokio::spawn(journal::run_retention(Arc::clone(&shared), config.journal, config.journal_interval));
+        tokio::spawn(write_probe::run(Arc::clone(&shared)));
         Ok(Self { shared, _guard: Arc::new(closed.drop_guard()) })
     }
 
@@ -121,6 +126,10 @@ impl Etcd {
 
     pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shared.leadership.subscribe()
+    }
+
+    pub(crate) fn write_error(&self) -> Option<String> {
+        self.shared.write_error.lock().clone()
     }
 
     pub(crate) async fn close(self) {

@@ -30,9 +30,10 @@ mod random_id;
 pub mod restore;
 mod store;
 
-pub use api::{Leadership, MAX_OPERATIONS, Page, ReadError, Watch, WatchEvent, WriteError};
+pub use api::{Leadership, MAX_OPERATIONS, Page, ReadError, UnwritableReplica, Watch, WatchEvent, WriteError};
 pub use config::etcd::{EtcdConfig, EtcdTls, EtcdUser};
 pub use config::{Bootstrap, Config, OpenError, ReplicaConfig, Tuning};
+pub use disk::format::NewerFormat;
 pub use disk::identity::Error as IdentityError;
 pub use disk::recover::Error as RecoverError;
 pub use disk::snapshot::Error as SnapshotError;

@@ -4,7 +4,7 @@ use axum::Router;
 use store_node::{Op, Precondition, TermFence, TxnOutcome, VersionedValue};
 use tokio::sync::watch;
 
-use crate::api::{Leadership, Page, ReadError, Watch, WriteError};
+use crate::api::{Leadership, Page, ReadError, UnwritableReplica, Watch, WriteError};
 use crate::config::etcd::EtcdConfig;
 use crate::config::{Config, OpenError, Tuning};
 use crate::embedded::EmbeddedStore;
@@ -132,6 +132,30 @@ impl Store {
             Backend::Embedded(embedded) => embedded.leadership(),
             #[cfg(feature = "etcd")]
             Backend::Etcd(etcd) => etcd.leadership(),
+        }
+    }
+
+    /// Returns the reason why this replica cannot write, if any. Does no I/O.
+    ///
+    /// Such a replica leads only while no other can. It then serves reads and rejects writes.
+    pub fn write_error(&self) -> Option<String> {
+        match &self.backend {
+            Backend::Embedded(embedded) => embedded.shared().write_error(),
+            #[cfg(feature = "etcd")]
+            Backend::Etcd(etcd) => etcd.write_error(),
+        }
+    }
+
+    /// Returns the replicas that cannot write, ordered by name. Omits peers that do not respond within 2s.
+    pub async fn unwritable_replicas(&self) -> Vec<UnwritableReplica> {
+        match &self.backend {
+            Backend::Embedded(embedded) => embedded.unwritable_replicas().await,
+            #[cfg(feature = "etcd")]
+            Backend::Etcd(etcd) => etcd
+                .write_error()
+                .map(|reason| UnwritableReplica { id: "etcd".to_owned(), reason })
+                .into_iter()
+                .collect(),
         }
     }
 

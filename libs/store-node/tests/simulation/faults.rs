@@ -1,7 +1,7 @@
 //! Fault injection. Each seed enables a random subset of the faults (swarm testing), so some runs exercise a single
 //! kind.
 
-use store_node::Input;
+use store_node::{DiskState, Input};
 
 use crate::network::Network;
 use crate::rng::Rng;
@@ -172,7 +172,11 @@ impl Simulator {
             Fault::TransferLeadership => self.queue_input(id, Input::TransferLeadership),
             Fault::Eligibility => {
                 let eligible = self.rng.chance(400);
-                self.queue_input(id, Input::SetEligible(eligible));
+                // Both inputs change who may lead. The time picks one, so that a seed's other faults do not depend on it.
+                let disk = if eligible { DiskState::Writable } else { DiskState::Full };
+                let input =
+                    if self.now.is_multiple_of(2) { Input::SetEligible(eligible) } else { Input::SetDiskState(disk) };
+                self.queue_input(id, input);
             }
             Fault::MembershipChange => self.request_membership_change(),
         }
@@ -219,6 +223,7 @@ impl Simulator {
         let ineligible = ids[self.rng.index(ids.len())];
         for id in ids {
             self.queue_input(id, Input::SetEligible(id != ineligible));
+            self.queue_input(id, Input::SetDiskState(DiskState::Writable));
         }
     }
 }

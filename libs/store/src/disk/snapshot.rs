@@ -13,9 +13,10 @@ use store_node::{
     CodecError, KeyValue, MAX_KEY_BYTES, MAX_TXN_BYTES, Membership, Position, Reader, SnapshotMeta, Table, Writer,
 };
 
+use super::format::{self, NewerFormat};
 use super::{files, journal_file_path};
 
-const MAGIC: [u8; 8] = *b"FSTSNAP1";
+const MAGIC: [u8; 8] = format::SNAPSHOT.bytes;
 /// Target block size: small enough to checksum and send in one piece.
 const BLOCK_BYTES: usize = 256 * 1024;
 /// A block can exceed [`BLOCK_BYTES`] by one key with a maximum-size value.
@@ -42,6 +43,9 @@ pub enum Error {
     /// The file is corrupt or is not a snapshot.
     #[error("snapshot is corrupt: {detail}")]
     Corrupt { detail: String },
+    /// A newer version wrote the file.
+    #[error(transparent)]
+    Newer(#[from] NewerFormat),
     /// A block cannot be decoded.
     #[error("failed to decode a snapshot block")]
     Codec(#[from] CodecError),
@@ -146,11 +150,19 @@ pub(crate) fn save(dir: &Path, table: &Table) -> Result<SnapshotFile, Error> {
     let position = table.meta().position;
     let path = path_of(dir, position);
     let temporary = path.with_extension("tmp");
-    let mut output = BufWriter::new(File::create(&temporary)?);
-    write(&mut output, table, None)?;
-    output.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()?;
+    if let Err(error) = write_file(&temporary, table) {
+        // A partial file would keep the last free space, which the WAL needs.
+        let _ = fs::remove_file(&temporary);
+        return Err(error);
+    }
     files::publish(&temporary, &path)?;
     Ok(SnapshotFile { path, position })
+}
+
+fn write_file(path: &Path, table: &Table) -> Result<(), Error> {
+    let mut output = BufWriter::new(File::create(path)?);
+    write(&mut output, table, None)?;
+    Ok(output.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()?)
 }
 
 /// Reads a snapshot file and verifies every block.
@@ -269,6 +281,7 @@ fn read_with(
 ) -> Result<Contents, Error> {
     let mut magic = [0; MAGIC.len()];
     input.read_exact(&mut magic)?;
+    format::SNAPSHOT.check_not_newer(&magic)?;
     if magic != MAGIC {
         return Err(corrupt("invalid magic number"));
     }
@@ -427,6 +440,16 @@ mod tests {
             fs::write(&path, damaged).unwrap();
             assert!(matches!(verify(&path), Err(Error::Corrupt { .. })));
         }
+    }
+
+    #[test]
+    fn failed_snapshot_leaves_no_partial_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let table = table(1);
+        let temporary = path_of(dir.path(), table.meta().position).with_extension("tmp");
+        std::os::unix::fs::symlink("/dev/full", temporary).unwrap();
+        assert!(matches!(save(dir.path(), &table), Err(Error::Io(_))));
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
     #[test]

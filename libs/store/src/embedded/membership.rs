@@ -226,6 +226,7 @@ mod tests {
             joins: true,
             roster: None,
             restored: None,
+            write_error: None,
         };
         assert_eq!(check_candidate(&hello, 4), Ok(()));
         assert_eq!(check_candidate(&hello, 5), Err("is configured with number 4".to_owned()));

@@ -13,7 +13,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use store_node::SharedTable;
+use store_node::{DiskState, SharedTable};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -138,18 +138,26 @@ impl ReplicaState {
         }
     }
 
-    /// Rejects a proposal before it is appended if the store is closed or the WAL is low on space. The remaining space
-    /// is for the hard state and another leader's entries.
+    /// Rejects a proposal before it is appended if the store is closed or this replica cannot write.
     fn check_proposable(&self) -> Result<(), WriteError> {
         if self.closed.is_cancelled() {
             return Err(not_applied("store is closed"));
         }
-        match self.wal_space.get().and_then(|space| space.allocation_error()) {
+        match self.write_error() {
             Some(problem) => {
-                Err(not_applied(format!("no WAL space on replica '{}': {problem}", self.config.own_replica.id)))
+                Err(not_applied(format!("replica '{}' cannot write: {problem}", self.config.own_replica.id)))
             }
             None => Ok(()),
         }
+    }
+
+    /// Returns the reason why this replica cannot write, if any.
+    pub(crate) fn write_error(&self) -> Option<String> {
+        self.wal_space.get()?.write_error()
+    }
+
+    pub(crate) fn disk_state(&self) -> DiskState {
+        self.wal_space.get().map_or(DiskState::Writable, |space| space.disk_state())
     }
 
     /// Sends a command that must not be lost, retrying while the inbox is full. The node drains the inbox continuously.

@@ -154,7 +154,8 @@ impl Election {
         if is_valid {
             let leader = Some(self.own_candidate.id.clone());
             let url = Some(self.own_candidate.url.clone());
-            self.publish(Leadership { leader, url, term: leader_key.term, fence: Some(TermFence(leader_key.term)) });
+            let term = leader_key.term;
+            self.publish(Leadership { leader, url, term, fence: Some(TermFence(term)), stalled: false });
             sleep_until(lease.renew_at()).await;
         } else {
             self.publish_no_leader();
@@ -180,7 +181,7 @@ impl Election {
             Some(Candidate { id, url }) => (Some(id.clone()), Some(url.clone())),
             None => (None, None),
         };
-        self.publish(Leadership { leader, url, term: leader_key.term, fence: None });
+        self.publish(Leadership { leader, url, term: leader_key.term, ..Leadership::default() });
         if self.lease.is_some() {
             let _ = timeout(ATTEMPT_DEADLINE, self.revoke_lease()).await;
         }
@@ -215,7 +216,7 @@ impl Election {
 
     fn publish_no_leader(&self) {
         let term = self.shared.leadership.borrow().term;
-        self.publish(Leadership { leader: None, url: None, term, fence: None });
+        self.publish(Leadership { term, ..Leadership::default() });
     }
 
     fn publish(&self, leadership: Leadership) {

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use etcd_client::Client;
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType, Client};
 use store::{EtcdConfig, EtcdTls, EtcdUser, JournalLimits, Store};
 use tokio::sync::OnceCell;
 
 use crate::backend::{Backend, Replicated, Requirement};
-use crate::etcd_servers::{ROLLOUT_USER, Servers};
+use crate::etcd_servers::{ROLLOUT_USER, ROOT_USER, Servers};
 
 /// The minimum lease, so that a dead leader is detected quickly.
 const LEASE: Duration = Duration::from_secs(2);
@@ -87,6 +87,19 @@ impl Etcd {
         let mut client = self.raw_client().await;
         let deleted = client.delete(format!("{}leader", self.prefix), None).await.unwrap();
         assert_eq!(deleted.deleted(), 1, "leader key not found");
+    }
+
+    /// Activates or disarms the alarm that etcd raises when it exceeds its quota. Needs a dedicated cluster.
+    pub async fn set_space_alarm(&self, action: AlarmAction) {
+        let mut client = self.servers().client(self.servers().has_users().then_some(ROOT_USER)).await;
+        let mut options = AlarmOptions::new();
+        options.with_member(client.member_list().await.unwrap().members()[0].id());
+        client.alarm(action, AlarmType::Nospace, Some(options)).await.unwrap();
+    }
+
+    /// Starts a dedicated cluster with authentication and without handles.
+    pub async fn with_users() -> Self {
+        Self { dedicated: Some(start_with_users(Servers::new()).await), prefix: new_prefix(), stores: BTreeMap::new() }
     }
 
     /// Returns a plain etcd client.

@@ -14,7 +14,7 @@ use crate::common::tls::{Ca, Role};
 /// Name and password of the user whose permissions are limited to `/clusterrollout/`.
 pub const ROLLOUT_USER: &str = "rollout";
 /// Name and password of the administrator.
-const ROOT_USER: &str = "root";
+pub const ROOT_USER: &str = "root";
 const ETCD_MEMBERS: usize = 3;
 
 /// A three-member etcd cluster.

@@ -1,9 +1,10 @@
 //! Failure modes specific to etcd: rejected credentials, late startup, and other clients modifying the store's keys.
 
+use etcd_client::AlarmAction;
 use store::{EtcdUser, OpenError, Store, TxnOutcome};
 
 use crate::backend::{Backend, Requirement, all_handles, wait_for_leader};
-use crate::common::{put, read, wait_for_leadership, write};
+use crate::common::{eventually, put, read, wait_for_leadership, write};
 use crate::etcd::Etcd;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,4 +70,23 @@ async fn deleting_the_leader_key_invalidates_the_fence() {
     let outcome = store.txn(new.fence, vec![], vec![put("a", "new")]).await.unwrap();
     assert!(matches!(outcome, TxnOutcome::Committed { .. }), "{outcome:?} under {new:?} after {views:?}");
     backend.shut_down().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn space_alarm_is_reported_until_it_is_disarmed() {
+    let backend = Etcd::with_users().await;
+    let store = Store::open_etcd(backend.config(0)).await.unwrap();
+    wait_for_leadership(&store).await;
+    let revision = write(&store, "a", "1").await;
+    assert_eq!(store.write_error(), None);
+
+    backend.set_space_alarm(AlarmAction::Activate).await;
+    let unwritable = eventually(async || store.unwritable_replicas().await.pop().ok_or("no alarm")).await;
+    assert!(unwritable.id == "etcd" && unwritable.reason.contains("database space exceeded"), "{unwritable:?}");
+    assert_eq!(read(&store, "a").await.as_deref(), Some("1"));
+
+    backend.set_space_alarm(AlarmAction::Deactivate).await;
+    eventually(async || store.write_error().map_or(Ok(()), Err)).await;
+    assert_eq!(write(&store, "a", "2").await, revision + 1, "the probe wrote something");
+    store.close().await;
 }

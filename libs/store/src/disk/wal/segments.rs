@@ -163,7 +163,14 @@ impl Preallocator {
 
     /// Waits for the requested segment. While the disk is full, blocks until space is available or the store is closed.
     pub(super) fn wait(&self, space: &WalSpace) -> Result<Segment, Error> {
+        space.set_available(0);
+        let mut has_logged = false;
         loop {
+            // During startup, nothing else reports the error.
+            if !has_logged && let Some(problem) = space.allocation_error() {
+                tracing::error!(problem, "waiting for WAL space");
+                has_logged = true;
+            }
             match self.ready.recv_timeout(CLOSE_POLL_INTERVAL) {
                 Ok(segment) => return Ok(segment),
                 Err(RecvTimeoutError::Timeout) if !(space.is_closed() && space.allocation_error().is_some()) => {}

@@ -2,7 +2,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 
-use store_node::{Batch, Entry, HardState, Membership, Position, SnapshotMeta};
+use store_node::{Batch, DiskState, Entry, HardState, Membership, Position, SnapshotMeta};
 use tokio_util::sync::CancellationToken;
 
 use super::record::RecordView;
@@ -317,11 +317,12 @@ fn full_disk_rejects_proposals_and_blocks_writes_until_space_is_freed() {
         wal.write(&[batch(entries(3, index..=index, 1000), index - 1)]).unwrap();
         assert!(index < 10_000, "allocation never failed");
     }
-    assert!(
-        !fixture.space.is_exhausted(),
+    assert_eq!(
+        fixture.space.disk_state(),
+        DiskState::Full,
         "most of the second segment remains for the hard state and the leader's entries"
     );
-    while !fixture.space.is_exhausted() {
+    while fixture.space.disk_state() != DiskState::Stalled {
         index += 1;
         wal.write(&[batch(entries(3, index..=index, 1000), index - 1)]).unwrap();
     }
@@ -346,4 +347,15 @@ fn closing_the_store_ends_the_wait_for_space() {
     fixture.closed.cancel();
     let rejected = (1..1000).find_map(|index| wal.write(&[batch(entries(3, index..=index, 1000), 0)]).err());
     assert!(matches!(rejected, Some(Error::Closed)), "{rejected:?}");
+}
+
+#[test]
+fn stale_data_that_looks_like_a_newer_magic_is_ignored() {
+    let fixture = Fixture::new();
+    fixture.open().unwrap().0.write(&[batch(entries(3, 1..=1, 40), 0)]).unwrap();
+    let mut bytes = std::fs::read(fixture.file(1)).unwrap();
+    let (_, end) = records(&bytes)[0];
+    bytes[end..end + 400].copy_from_slice(&b"FWR2".repeat(100));
+    std::fs::write(fixture.file(1), &bytes).unwrap();
+    assert_eq!(positions(&fixture.recovered()), at(3, 1..=1));
 }

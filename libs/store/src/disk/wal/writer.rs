@@ -88,7 +88,7 @@ impl Wal {
         let last = scan.last();
         let (written_sequence, confirmed_on_disk) =
             scan.newest_record.map_or((0, 0), |newest| (newest.sequence, newest.fsynced_sequence));
-        let wal = Self {
+        let mut wal = Self {
             space,
             preallocator,
             segment_bytes,
@@ -110,6 +110,7 @@ impl Wal {
             obsolete_below: scan.obsolete_below,
             _lock: lock,
         };
+        wal.update_available_space();
         Ok((wal, WalContents { hard_state, entries: scan.entries }))
     }
 

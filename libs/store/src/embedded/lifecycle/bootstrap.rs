@@ -181,6 +181,7 @@ mod tests {
     #[test]
     fn replica_configured_to_join_blocks_bootstrap() {
         let hello = |joins| Hello {
+            write_error: None,
             cluster: "test".to_owned(),
             id: "controller-2".to_owned(),
             incarnation: 5,

@@ -140,6 +140,7 @@ impl Leadership {
             url: leader.map(|peer| peer.url.clone()),
             term: view.term,
             fence: view.fence,
+            stalled: view.stalled,
         }
     }
 }

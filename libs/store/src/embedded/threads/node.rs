@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender};
 use std::time::Instant;
 
 use store_node::{
-    Batch, Input, MembershipOutcome, Node, Outputs, ProposalOutcome, ReplicaView, RequestId, SharedTable,
+    Batch, DiskState, Input, MembershipOutcome, Node, Outputs, ProposalOutcome, ReplicaView, RequestId, SharedTable,
 };
 use tokio::sync::oneshot;
 
@@ -89,9 +89,15 @@ impl NodeThread {
         let tick = self.shared.config.inner.tick;
         let mut next_tick = Instant::now() + tick;
         let mut closing_ticks_left: Option<u32> = None;
+        let mut disk = DiskState::Writable;
         loop {
             let mut inputs = Vec::new();
             let close = self.collect_inputs(next_tick, &mut inputs);
+            let previous_disk = std::mem::replace(&mut disk, self.shared.disk_state());
+            if disk != previous_disk {
+                self.log_disk_state(disk);
+                inputs.insert(0, Input::SetDiskState(disk));
+            }
             if self.shared.aborted.load(Ordering::Relaxed) {
                 return;
             }
@@ -113,6 +119,15 @@ impl NodeThread {
                 self.shared.leadership.send_replace(Leadership::default());
                 return;
             }
+        }
+    }
+
+    fn log_disk_state(&self, disk: DiskState) {
+        let problem = self.shared.write_error();
+        match disk {
+            DiskState::Writable => tracing::info!("this replica can write again"),
+            DiskState::Full => tracing::error!(problem, "this replica cannot write; it leads only if no other can"),
+            DiskState::Stalled => tracing::error!(problem, "this replica cannot write; it stores no more entries"),
         }
     }
 

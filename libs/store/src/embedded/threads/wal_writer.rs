@@ -39,11 +39,12 @@ impl WalWriter {
     /// guarantee durability.
     pub(crate) fn run(mut self) {
         let _guard = crate::fatal::PanicGuard("WAL writer");
+        let space = self.wal.space();
         loop {
             let first = match self.batches.recv_timeout(IDLE_TIMEOUT) {
                 Ok(first) => first,
                 Err(_) if self.shared.aborted.load(Ordering::Relaxed) => return,
-                Err(ended) => match self.wal.write_sync_marker() {
+                Err(ended) => match space.track_write(|| self.wal.write_sync_marker()) {
                     Ok(()) if ended == RecvTimeoutError::Timeout => continue,
                     Ok(()) => return,
                     Err(error) => crate::fatal::abort("fatal WAL error", &error),
@@ -54,7 +55,7 @@ impl WalWriter {
             if self.shared.aborted.load(Ordering::Relaxed) {
                 return;
             }
-            if let Err(error) = self.write(&batches) {
+            if let Err(error) = space.track_write(|| self.write(&batches)) {
                 if matches!(error, Error::Log(wal::Error::Closed)) {
                     tracing::warn!("store was closed while the WAL was out of space; dropping pending writes");
                     return;

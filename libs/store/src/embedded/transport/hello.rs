@@ -39,6 +39,8 @@ pub(crate) struct Hello {
     pub(crate) roster: Option<Roster>,
     /// The backup that the replica was restored from.
     pub(crate) restored: Option<RestoreMarker>,
+    /// The reason why the replica cannot write.
+    pub(crate) write_error: Option<String>,
 }
 
 /// The reason why a handshake failed.
@@ -97,6 +99,7 @@ pub(crate) async fn handle(
         joins,
         formation: identity.formation,
         restored: identity.restored,
+        write_error: shared.write_error(),
         roster: (roster.index > 0).then_some(roster),
     }))
 }

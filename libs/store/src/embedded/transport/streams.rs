@@ -11,7 +11,7 @@ use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use futures::StreamExt;
-use store_node::{MAX_MESSAGE_BYTES, Message, PeerMessage, encode_message};
+use store_node::{DiskState, MAX_MESSAGE_BYTES, Message, PeerMessage, encode_message};
 use tokio::sync::OwnedMutexGuard;
 use tokio::sync::mpsc::Receiver;
 
@@ -159,8 +159,8 @@ pub(crate) async fn receive(
         while let Some(frame) = frames.next().map_err(Rejection::bad_request)? {
             let message = PeerMessage::decode(frame, from, to);
             let message = message.map_err(|error| Rejection::bad_request(error_chain(&error)))?;
-            // Drop appends while the WAL is full. Otherwise they would accumulate in memory.
-            if message.has_entries() && shared.wal_space.get().is_some_and(|space| space.is_exhausted()) {
+            // Drop appends that cannot be written. Otherwise they would accumulate in memory.
+            if message.has_entries() && shared.disk_state() == DiskState::Stalled {
                 continue;
             }
             // A full inbox drops the message. Raft tolerates that, and the peer retries.
