@@ -22,6 +22,7 @@ use crate::apply::policy::Policy;
 use crate::cluster::{limits, workload};
 use crate::common::metrics::Metrics;
 use crate::hub::HubClient;
+use crate::hub::unknown_event::ReceivedQueries;
 use job::{JobProvider, JobQuery};
 use prometheus::{MemberPrometheus, MetricQuery, PrometheusProvider, ResultKind};
 use web::WebProvider;
@@ -84,7 +85,7 @@ impl QueryRunner {
     /// Runs a batch in a separate task so that it does not block the stream.
     ///
     /// If too many batches are in flight, the batch is dropped, and the hub repeats it at the next measurement.
-    pub fn spawn_batch(self: &Arc<Self>, batch: MemberQuery) {
+    pub fn spawn_batch(self: &Arc<Self>, batch: ReceivedQueries) {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             self.metrics.record_member_query("dropped");
             return tracing::warn!(
@@ -114,7 +115,7 @@ impl QueryRunner {
     async fn run_queries(
         &self,
         tenant: &str,
-        queries: &[ProviderQuery],
+        queries: &[Option<ProviderQuery>],
         at_millis: i64,
         timeout: Duration,
     ) -> Vec<QueryResult> {
@@ -124,10 +125,24 @@ impl QueryRunner {
                 queries.len()
             ];
         }
-        run_calls(queries.iter().map(|query| self.run_query(tenant, query, at_millis, timeout).boxed()).collect()).await
+        run_calls(
+            queries.iter().map(|query| self.run_query(tenant, query.as_ref(), at_millis, timeout).boxed()).collect(),
+        )
+        .await
     }
 
-    async fn run_query(&self, tenant: &str, query: &ProviderQuery, at_millis: i64, timeout: Duration) -> QueryResult {
+    async fn run_query(
+        &self,
+        tenant: &str,
+        query: Option<&ProviderQuery>,
+        at_millis: i64,
+        timeout: Duration,
+    ) -> QueryResult {
+        let Some(query) = query else {
+            return QueryResult::Failed(
+                "the agent does not know this query; upgrade it to the hub's release".to_owned(),
+            );
+        };
         let namespace = if let ProviderQuery::Check(check) = query { check.spec.namespace() } else { None };
         let permits = self.namespace_permits.get(namespace.unwrap_or(tenant));
         let Ok(_permit) = tokio::time::timeout(QUEUE_TIMEOUT, permits.acquire()).await else {

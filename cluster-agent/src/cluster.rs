@@ -31,11 +31,12 @@ mod write_mode;
 use std::path::Path;
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::ConfigMap;
 use kube::client::ClientBuilder;
 use kube::config::Kubeconfig;
 use kube::core::response::StatusCause;
 use kube::core::{ApiResource, DynamicResourceScope};
-use kube::{Api, Client, Config, Resource};
+use kube::{Api, Client, Config, Resource, ResourceExt as _};
 
 use self::limits::LimitError;
 use self::limits::layer::LimitLayer;
@@ -98,6 +99,14 @@ pub enum Error {
         /// The limit.
         source: LimitError,
     },
+    /// A record that an agent has written is damaged, or has a newer format.
+    #[error("cannot read {record}")]
+    Unreadable {
+        /// The record's display name.
+        record: String,
+        /// The reason, and the next step.
+        source: crds::UnreadableRecord,
+    },
     /// The kubeconfig is invalid.
     #[error("the kubeconfig cannot be used")]
     Kubeconfig(#[from] ::kubeconfig::Error),
@@ -107,6 +116,20 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns an [`Self::Unreadable`] error for one of the agent's `ConfigMap`s.
+    pub fn unreadable_config_map(object: &ConfigMap, source: crds::UnreadableRecord) -> Self {
+        let record = format!("ConfigMap {}/{}", object.namespace().unwrap_or_default(), object.name_any());
+        Self::Unreadable { record, source }
+    }
+
+    /// Returns an [`Self::Unreadable`] error for the pod canary annotation of a workload.
+    pub fn unreadable_canary(workload: &dyn std::fmt::Display, source: crds::UnreadableRecord) -> Self {
+        Self::Unreadable {
+            record: format!("annotation {} of {workload}", field_ownership::pod_canary::ANNOTATION),
+            source,
+        }
+    }
+
     /// Returns true if the object was modified concurrently or already exists.
     pub fn is_conflict(&self) -> bool {
         matches!(self, Self::Status { code: 409, .. }) && self.field_conflicts().is_empty()

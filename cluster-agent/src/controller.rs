@@ -339,6 +339,7 @@ impl MemberController {
                 Arc::new(move |batch| runner.spawn_batch(batch))
             },
             connected: Arc::clone(&connected),
+            logged_types: Arc::default(),
             problems: Arc::clone(&self.problems),
             metrics: Arc::clone(&self.metrics),
         };

@@ -18,6 +18,7 @@ pub mod problems;
 mod progress;
 pub mod resync;
 pub mod stream;
+pub mod unknown_event;
 mod upload;
 
 use std::sync::Arc;

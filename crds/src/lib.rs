@@ -50,6 +50,7 @@ pub use protocol::enrollment::*;
 pub use protocol::member_query::{
     Diagnosis, MemberQuery, MemberQueryResponse, PayloadFinding, PayloadQuery, ProviderQuery, QueryResult,
 };
+pub use protocol::member_record::*;
 pub use protocol::problem::*;
 pub use protocol::report::{
     AgentInfo, AssignmentEvent, Heartbeat, Heartbeats, Leader, RegisterRequest, Report, Reports, Upload,

@@ -499,7 +499,7 @@ spec:
     name: oldAnnotations
   - expression: 'object != null && has(object.metadata.annotations) ? dyn(object.metadata.annotations) : dyn({})'
     name: newAnnotations
-  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since'', ''rollout.example.com/final''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource in [''apps/deployments'', ''apps/statefulsets''] ? [''rollout.example.com/pod-canary''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
+  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since'', ''rollout.example.com/final'', ''rollout.example.com/format''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource in [''apps/deployments'', ''apps/statefulsets''] ? [''rollout.example.com/pod-canary''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
   - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
     name: ownLabels
@@ -790,7 +790,7 @@ spec:
     name: oldAnnotations
   - expression: 'object != null && has(object.metadata.annotations) ? dyn(object.metadata.annotations) : dyn({})'
     name: newAnnotations
-  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since'', ''rollout.example.com/final''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource in [''apps/deployments'', ''apps/statefulsets''] ? [''rollout.example.com/pod-canary''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
+  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since'', ''rollout.example.com/final'', ''rollout.example.com/format''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource in [''apps/deployments'', ''apps/statefulsets''] ? [''rollout.example.com/pod-canary''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
   - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
     name: ownLabels
@@ -888,7 +888,7 @@ spec:
     name: oldAnnotations
   - expression: 'object != null && has(object.metadata.annotations) ? dyn(object.metadata.annotations) : dyn({})'
     name: newAnnotations
-  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since'', ''rollout.example.com/final''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource in [''apps/deployments'', ''apps/statefulsets''] ? [''rollout.example.com/pod-canary''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
+  - expression: 'variables.resource == ''rollout.example.com/rolloutassignments'' ? [''rollout.example.com/spec-hash'', ''rollout.example.com/revision-since'', ''rollout.example.com/final'', ''rollout.example.com/format''] : variables.resource == ''apiextensions.k8s.io/customresourcedefinitions'' ? [''rollout.example.com/release''] : variables.resource == ''batch/jobs'' ? [''rollout.example.com/failures''] : variables.resource in [''apps/deployments'', ''apps/statefulsets''] ? [''rollout.example.com/pod-canary''] : variables.resource == ''apps/daemonsets'' ? [''deprecated.daemonset.template.generation''] : []'
     name: ownAnnotations
   - expression: 'variables.resource == ''/configmaps'' ? [''rollout.example.com/retained-since'', ''rollout.example.com/chunk-of''] : []'
     name: ownLabels

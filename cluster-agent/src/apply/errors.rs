@@ -58,10 +58,17 @@ impl Error {
         matches!(self, Self::Cluster(error) | Self::Object { source: error, .. } if error.is_conflict())
     }
 
+    /// Returns true if a record in the member is damaged or has a newer format.
+    pub(crate) fn is_unreadable_record(&self) -> bool {
+        use cluster::Error::Unreadable;
+        matches!(self, Self::Cluster(Unreadable { .. }) | Self::Object { source: Unreadable { .. }, .. })
+    }
+
     /// Returns true if the error is likely to persist across retries: the API server returned an error, or one of its
     /// dependencies, such as a webhook, is unavailable.
     pub(crate) fn is_persistent(&self) -> bool {
         match self {
+            _ if self.is_unreadable_record() => true,
             Self::Cluster(error) | Self::Object { source: error, .. } => error.may_persist(),
             Self::Bundle(_) | Self::BundleWrite(_) => true,
             _ => false,

@@ -129,7 +129,9 @@ impl Applier {
             return Ok(BorrowedWorkload { live, fields: None, history: History::default() });
         };
         let history = replica_sets::list(&self.client, &target.object.namespace, &workload).await?;
-        Ok(BorrowedWorkload { fields: Some(history.find_borrowed(&live)), live, history })
+        let fields =
+            history.find_borrowed(&live).map_err(|reason| cluster::Error::unreadable_canary(target.object, reason))?;
+        Ok(BorrowedWorkload { fields: Some(fields), live, history })
     }
 
     /// Applies `body` together with the borrowed fields, or with their own values if the assignment has no limit.

@@ -305,6 +305,15 @@ impl Assignment {
     }
 }
 
+/// Fails if a newer agent has written the object. Any write would drop the fields that this release does not know.
+pub fn check_format(assignment: &RolloutAssignment) -> Result<(), super::Error> {
+    let format = assignment.annotations().get(crds::RECORD_FORMAT_ANNOTATION);
+    crds::check_record_format(format.map(String::as_str)).map_err(|source| super::Error::Unreadable {
+        record: format!("RolloutAssignment {}", assignment.name_any()),
+        source,
+    })
+}
+
 /// Builds the server-side apply body for an assignment. If `current` is given, the write fails when the object has
 /// changed since it was read.
 pub fn apply_body(assignment: &RolloutAssignment, current: Option<&RolloutAssignment>) -> serde_json::Value {

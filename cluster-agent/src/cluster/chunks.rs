@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use crds::{AGENT_MANAGER, short_sha256};
+use crds::{AGENT_MANAGER, MEMBER_RECORD_FORMAT, RECORD_FORMAT_KEY, short_sha256};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{DeleteParams, ListParams, ObjectMeta, PostParams, Preconditions};
@@ -85,9 +85,11 @@ impl From<ObjectMeta> for Head {
 pub struct ChunkStore(pub Api<ConfigMap>);
 
 impl ChunkStore {
-    /// Reads a head with a quorum read.
+    /// Reads a head with a quorum read. Fails if it has a newer format.
     pub async fn read_head(&self, name: String) -> Result<Head, Error> {
-        Ok(Head { object: call("read the rollout state ConfigMap", self.0.get_opt(&name)).await?, name })
+        let object = call("read the rollout state ConfigMap", self.0.get_opt(&name)).await?;
+        object.iter().try_for_each(check_format)?;
+        Ok(Head { name, object })
     }
 
     /// Reads the chunks of a head. Returns `None` if there are none, or if one is lost or corrupt.
@@ -136,6 +138,7 @@ impl ChunkStore {
         }
         // Serializing plain data cannot fail.
         data.extend(index.map(|index| (INDEX_KEY.to_owned(), serde_json::to_string(&index).unwrap_or_default())));
+        data.insert(RECORD_FORMAT_KEY.to_owned(), MEMBER_RECORD_FORMAT.to_string());
         let mut object = ConfigMap { data: Some(data), ..head.object.clone().unwrap_or_default() };
         object.metadata.name = Some(head.name.clone());
         let operation = "write the rollout state ConfigMap";
@@ -200,6 +203,12 @@ impl ChunkStore {
         }
         Ok(())
     }
+}
+
+/// Fails if one of the agent's `ConfigMap`s has a newer format.
+pub fn check_format(object: &ConfigMap) -> Result<(), Error> {
+    let format = object.data.as_ref().and_then(|data| data.get(RECORD_FORMAT_KEY));
+    crds::check_record_format(format.map(String::as_str)).map_err(|source| Error::unreadable_config_map(object, source))
 }
 
 fn digest(bytes: &[u8]) -> String {

@@ -112,6 +112,8 @@ pub struct Workload {
     pub gitops_owner: Option<GitOpsOwner>,
     /// Whether a pod canary has fields of the workload to give back.
     pub has_borrowed_fields: bool,
+    /// The reason why the annotation of that canary cannot be read.
+    pub unreadable_canary: Option<crds::UnreadableRecord>,
     /// The limit at which those fields hold the update.
     pub pod_limit: Option<IntOrPercent>,
     /// The pods on both sides of the limit. If both are set, the counts of a Deployment cover only the new ones.
@@ -238,7 +240,10 @@ impl Workload {
         let pods = template.spec.as_ref();
         let empty = Vec::new();
         let borrowed = metadata.annotations.as_ref().and_then(|annotations| annotations.get(ANNOTATION));
-        let fields = borrowed.and_then(|text| BorrowedFields::parse(text)).unwrap_or_default();
+        let (fields, unreadable_canary) = match borrowed.map(|text| BorrowedFields::parse(text)).transpose() {
+            Ok(fields) => (fields.unwrap_or_default(), None),
+            Err(reason) => (BorrowedFields::default(), Some(reason)),
+        };
         Self {
             kind,
             uid: metadata.uid.clone().unwrap_or_default(),
@@ -272,6 +277,7 @@ impl Workload {
             current_revision: None,
             gitops_owner: GitOpsOwner::from_metadata(metadata),
             has_borrowed_fields: borrowed.is_some(),
+            unreadable_canary,
             pod_limit: fields.pods,
             canary: None,
             recreation: fields.is_recreating.then_some(Recreation::Removing),

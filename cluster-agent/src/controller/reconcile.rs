@@ -31,7 +31,7 @@ use crate::apply::errors::Error;
 use crate::apply::manifests::RolloutObjects;
 use crate::apply::state_machine::{self, Assessment};
 use crate::apply::{Applier, SyncResult};
-use crate::cluster::assignment::{Assignment, BundledObjects};
+use crate::cluster::assignment::{Assignment, BundledObjects, check_format};
 use crate::cluster::assignment_cache::{AssignmentCache, is_active};
 use crate::cluster::lease::LeaseWatch;
 use crate::cluster::watch_scopes::{self, Coverage, WatchRegistry};
@@ -150,6 +150,10 @@ impl Reconciler {
     /// Reports a persistent reconcile error to the hub, which has no other way to learn why the member is stalled. The
     /// progress deadline keeps running and can expire.
     async fn report_error(&self, cached: &RolloutAssignment, error: Error) -> Result<Requeue, Error> {
+        // A withdrawal has no status for this, and an unreadable assignment must not be written.
+        if error.is_unreadable_record() {
+            self.problems.fail(ProblemReason::RecordUnreadable, with_causes(&error));
+        }
         let should_report =
             error.is_persistent() && cached.spec.intent != Intent::Withdraw && self.lease_watch.is_held();
         if !should_report {
@@ -157,7 +161,7 @@ impl Reconciler {
         }
         let current = call("read the assignment", self.assignments.get_opt(&cached.name_any())).await;
         let Ok(Some(current)) = current else { return Err(error) };
-        if is_outdated(cached, &current) {
+        if is_outdated(cached, &current) || check_format(&current).is_err() {
             return Err(error);
         }
         let mut assignment = Assignment::from_object(&current);
@@ -192,6 +196,7 @@ impl Reconciler {
 
     /// Prepares and runs one reconcile pass.
     async fn reconcile_once(&self, rollout: &str, cached: &RolloutAssignment) -> Result<PassResult, Error> {
+        check_format(cached)?;
         // State is stored under the name in the spec, and forgotten under the object's name. If a user has edited the
         // former, a resync from the hub rewrites the assignment.
         if cached.spec.rollout.name != rollout {
@@ -255,6 +260,7 @@ impl Reconciler {
             }
             return Ok(PassResult::Done(Requeue::Forget));
         };
+        check_format(&current)?;
         self.cache.offer(&current);
         if is_outdated(cached, &current) {
             return Ok(PassResult::AssignmentChanged(Box::new(current)));

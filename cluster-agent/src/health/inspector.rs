@@ -54,6 +54,9 @@ impl Inspector {
         name: &str,
         live: Workload,
     ) -> Result<Workload, Error> {
+        if let Some(reason) = live.unreadable_canary {
+            return Err(Error::unreadable_canary(&format!("{} {namespace}/{name}", live.kind), reason));
+        }
         let now_millis = now().0.as_millisecond();
         let mut live = nodes::exclude_unusable(&self.client, namespace, live, now_millis).await?;
         let Some(all_pods) = PodSet::of_workload(namespace, name, &live) else { return Ok(live) };

@@ -25,7 +25,7 @@ use tracing::Instrument as _;
 
 use self::fences::FenceStore;
 use self::high_water_marks::{FenceCheck, HighWaterMarks};
-use crate::cluster::assignment::{Assignment, Target, apply_body, truncate_message};
+use crate::cluster::assignment::{Assignment, Target, apply_body, check_format, truncate_message};
 use crate::cluster::assignment_cache::AssignmentCache;
 use crate::cluster::id::ClusterId;
 use crate::cluster::list::{OnOversized, list_mapped};
@@ -96,10 +96,10 @@ pub enum Error {
     /// The limit on the number of marks has been reached.
     #[error(transparent)]
     Full(#[from] high_water_marks::MarksFull),
-    /// The local API server rejected the object as invalid. The mark has already been raised.
-    #[error("the cluster's API server rejected the assignment: {message}")]
+    /// The local API server rejected the object as invalid, or the existing object cannot be read.
+    #[error("the cluster rejected the assignment: {message}")]
     Rejected {
-        /// The API server's message.
+        /// The reason.
         message: String,
     },
     /// Every attempt conflicted with a concurrent write.
@@ -236,6 +236,7 @@ impl Acceptor {
             });
         let mut assignments = limits::hold_responses(list).await?;
         self.cluster_id.verify().await?;
+        assignments.iter().try_for_each(check_format)?;
         assignments.retain(|assignment| {
             let intact = Assignment::from_object(assignment).is_intact;
             if !intact {
@@ -307,6 +308,7 @@ impl Acceptor {
         current: Option<RolloutAssignment>,
     ) -> AcceptResult {
         let spec = &assignment.spec;
+        current.iter().try_for_each(check_format).map_err(|error| Error::Rejected { message: with_causes(&error) })?;
         let is_stored = |current: &RolloutAssignment| {
             current.spec == *spec
                 && (current.is_final() || !assignment.is_final())
@@ -394,24 +396,33 @@ fn withdrawn_report(assignment: &RolloutAssignment) -> Report {
 }
 
 /// Builds a report that is not stored as a status in the member.
-///
-/// Its sequence number is the current time in milliseconds, which is higher than that of every earlier status and lower
-/// than that of every later one. See [`Assignment::next_sequence`].
 pub(crate) fn unstored_report(
     assignment: &RolloutAssignment,
     outcome: ReportOutcome,
     message: &str,
     now: Timestamp,
 ) -> Report {
-    let status = RolloutAssignmentStatus {
-        fence: assignment.spec.fence,
+    Report::new(&assignment.spec, unstored_status(assignment.spec.fence, outcome, message, now))
+}
+
+/// Builds the status of an [`unstored_report`].
+///
+/// Its sequence number is the current time in milliseconds, which is higher than that of every earlier status and lower
+/// than that of every later one. See [`Assignment::next_sequence`].
+pub(super) fn unstored_status(
+    fence: Fence,
+    outcome: ReportOutcome,
+    message: &str,
+    now: Timestamp,
+) -> RolloutAssignmentStatus {
+    RolloutAssignmentStatus {
+        fence,
         sequence: now.as_millisecond(),
         outcome,
         message: truncate_message(message),
         changed_at: Some(crds::time_from_millis(now.as_millisecond())),
         ..RolloutAssignmentStatus::default()
-    };
-    Report::new(&assignment.spec, status)
+    }
 }
 
 #[cfg(test)]

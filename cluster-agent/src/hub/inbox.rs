@@ -42,6 +42,8 @@ pub(super) struct Inbox {
     /// At most one `Synced` and one `Upload`, each with the number of assignments that precede it.
     signals: VecDeque<(usize, Work)>,
     is_list_complete: bool,
+    /// True if an event of the initial list was skipped.
+    has_gap_in_list: bool,
     bytes: usize,
 }
 
@@ -66,6 +68,15 @@ impl Inbox {
         if self.signals.iter().all(|(_, waiting)| *waiting != signal) {
             self.signals.push_back((self.assignments.len(), signal));
         }
+    }
+
+    /// Records that an event which may be an assignment was skipped.
+    pub fn record_skipped(&mut self) {
+        self.has_gap_in_list |= !self.is_list_complete;
+    }
+
+    pub fn has_gap_in_list(&self) -> bool {
+        self.has_gap_in_list
     }
 
     pub fn has_rollback(&self) -> bool {

@@ -56,6 +56,11 @@ impl StreamProgress {
         }
     }
 
+    /// Records that the list had an event that this release cannot read, which therefore has no mark.
+    pub(super) fn record_gap_in_list(&mut self) {
+        self.all_marks_stored = false;
+    }
+
     /// Records that the list is complete. The relist delay for assignments that were not accepted restarts now.
     pub(super) fn mark_synced(&mut self, now: Instant) {
         self.source = Source::Stream;

@@ -1,5 +1,6 @@
 //! The assignment stream. The agent opens it, so it works from behind NAT.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,6 +17,7 @@ use super::link::LinkGuard;
 use super::outbox::Outbox;
 use super::progress::{IntakeResult, StreamProgress};
 use super::resync::Resync;
+use super::unknown_event::{ReceivedQueries, UnknownEvent};
 use super::{HubClient, upload};
 use crate::cluster::assignment_cache::{AssignmentCache, current_status};
 use crate::common::backoff::{self, Backoff, jitter};
@@ -32,6 +34,8 @@ const CACHE_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long assignments other than rollbacks are still stored after a stream has ended. The agent cannot hear of an abort
 /// until it reconnects, and the next stream sends the rest again.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum number of types of skipped events that are logged. A release adds one or two.
+const MAX_LOGGED_TYPES: usize = 32;
 
 /// The reason that a stream ended.
 #[derive(Debug, thiserror::Error)]
@@ -82,11 +86,13 @@ pub struct AssignmentStream {
     /// Signals requests for the full list.
     pub resync: Arc<Resync>,
     /// Starts the queries of an analysis, without blocking.
-    pub on_query: Arc<dyn Fn(crds::MemberQuery) + Send + Sync>,
+    pub on_query: Arc<dyn Fn(ReceivedQueries) + Send + Sync>,
     /// Notified on each new connection, so that the agent registers again.
     pub connected: Arc<Notify>,
     /// The errors that block the member.
     pub problems: Arc<Problems>,
+    /// The types of the skipped events that have been logged.
+    pub logged_types: Arc<Mutex<BTreeSet<String>>>,
     /// The metrics of this process.
     pub metrics: Arc<Metrics>,
 }
@@ -144,19 +150,43 @@ impl AssignmentStream {
             }
             let chunk = tokio::time::timeout(IDLE_TIMEOUT, response.chunk()).await;
             for line in lines.push(&chunk.map_err(|_| Error::Idle)??.ok_or(Error::Closed)?)? {
-                match serde_json::from_slice(&line).map_err(Error::Malformed)? {
+                let event = match serde_json::from_slice(&line) {
+                    Ok(event) => event,
+                    Err(error) => {
+                        let unknown = serde_json::from_slice(&line).map_err(Error::Malformed)?;
+                        self.skip_event(&unknown, &error, &shared.inbox);
+                        continue;
+                    }
+                };
+                match event {
                     AssignmentEvent::Assign(assignment) => {
                         self.cache.record_received(&assignment.spec);
                         shared.inbox.lock().push_assignment(assignment, crds::parsed_size(&line));
                     }
                     AssignmentEvent::Synced => shared.inbox.lock().push_signal(Work::Synced),
                     AssignmentEvent::Upload => shared.inbox.lock().push_signal(Work::Upload),
-                    AssignmentEvent::Query(query) => (self.on_query)(query),
+                    AssignmentEvent::Query(query) => (self.on_query)(query.map(Some)),
                     AssignmentEvent::Ack => link.record_ack(),
                     AssignmentEvent::Confirmed => link.record_confirmation(),
                 }
             }
             shared.pushed.notify_one();
+        }
+    }
+
+    /// Skips an event of a newer hub, and tells the hub so if it waits for an answer.
+    fn skip_event(&self, event: &UnknownEvent, error: &serde_json::Error, inbox: &Mutex<Inbox>) {
+        let mut logged_types = self.logged_types.lock();
+        let kind = crds::truncate_middle(&event.kind, 64);
+        if logged_types.len() < MAX_LOGGED_TYPES && logged_types.insert(kind.clone()) {
+            tracing::warn!(kind, %error, "skipping stream events that this agent does not know; upgrade the agent");
+        }
+        if let Some(queries) = event.to_queries() {
+            return (self.on_query)(queries);
+        }
+        inbox.lock().record_skipped();
+        if let Some(report) = event.to_rejection(&self.member, error, Timestamp::now()) {
+            self.outbox.put(report);
         }
     }
 
@@ -173,6 +203,9 @@ impl AssignmentStream {
                     }
                 }
                 Work::Synced if !progress.is_synced() => {
+                    if shared.inbox.lock().has_gap_in_list() {
+                        progress.record_gap_in_list();
+                    }
                     self.acceptor.mark_synced(progress.highest_fence()).await?;
                     progress.mark_synced(Instant::now());
                     backoff.reset();

@@ -10,7 +10,7 @@ use crate::{Check, Verdict};
 /// supports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct MemberQuery {
+pub struct MemberQuery<Q = ProviderQuery> {
     /// A globally unique ID, which is returned with the results.
     pub id: String,
     /// Identifies the rollouts that share a concurrency limit for queries to Prometheus.
@@ -21,7 +21,15 @@ pub struct MemberQuery {
     /// The timeout in milliseconds. Later results are discarded.
     pub timeout_millis: u64,
     /// The queries, with placeholders already substituted. At most 64.
-    pub queries: Vec<ProviderQuery>,
+    pub queries: Vec<Q>,
+}
+
+impl<Q> MemberQuery<Q> {
+    /// Converts each query of the batch.
+    pub fn map<T>(self, convert: impl FnMut(Q) -> T) -> MemberQuery<T> {
+        let Self { id, tenant, at_millis, timeout_millis, queries } = self;
+        MemberQuery { id, tenant, at_millis, timeout_millis, queries: queries.into_iter().map(convert).collect() }
+    }
 }
 
 /// A query for one of an agent's providers.

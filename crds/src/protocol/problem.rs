@@ -63,6 +63,8 @@ pub enum ProblemReason {
     AssignmentReadFailed,
     /// Writing the status of an assignment, or deleting it.
     AssignmentUpdateFailed,
+    /// Decoding a record in the member, which is damaged or has a newer format.
+    RecordUnreadable,
     /// Uploading the assignments after a store loss.
     UploadFailed,
     /// Reading the version and the nodes for the first registration.

@@ -130,6 +130,9 @@ pub struct Heartbeats {
 
 /// One line of the response to `POST /v1/assignments`, which is a long-lived stream of JSON lines. The request body stays
 /// open too, and carries one newline per heartbeat.
+///
+/// An agent skips an event that it does not know. It can still answer a query that has an `id`, and reject an assignment
+/// that has `member`, `rollout` and `fence`, so every release must keep those fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "type", content = "assignment")]
 #[allow(clippy::large_enum_variant)] // Only one event exists at a time.

@@ -7,7 +7,7 @@ pub mod history;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{IntOrPercent, WORKLOAD_MANAGER_PREFIX};
+use crds::{IntOrPercent, MEMBER_RECORD_FORMAT, UnreadableRecord, WORKLOAD_MANAGER_PREFIX};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -134,9 +134,12 @@ struct Loan {
 }
 
 /// The fields that a pod canary has borrowed from a Deployment or `StatefulSet`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BorrowedFields {
+    /// The format number. A canary keeps the one that it started with, so that upgrading the agent changes no workload.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    format: Option<u32>,
     /// The limit. `None` unless the goal is [`Goal::Hold`].
     pub pods: Option<IntOrPercent>,
     /// True if the workload has the old template only until an outgrown canary is removed.
@@ -148,15 +151,31 @@ pub struct BorrowedFields {
     fields: BTreeMap<Field, Loan>,
 }
 
+impl Default for BorrowedFields {
+    fn default() -> Self {
+        let format = Some(MEMBER_RECORD_FORMAT);
+        Self { format, pods: None, is_recreating: false, previous: None, fields: BTreeMap::new() }
+    }
+}
+
 impl BorrowedFields {
     /// Parses the value of [`ANNOTATION`].
-    pub fn parse(annotation: &str) -> Option<Self> {
-        if annotation.len() > MAX_ANNOTATION_BYTES { None } else { serde_json::from_str(annotation).ok() }
+    ///
+    /// # Errors
+    ///
+    /// Fails if the value is damaged or has a newer format.
+    pub fn parse(annotation: &str) -> Result<Self, UnreadableRecord> {
+        if annotation.len() > MAX_ANNOTATION_BYTES {
+            return Err(UnreadableRecord::damaged(&format!("it exceeds {MAX_ANNOTATION_BYTES} bytes")));
+        }
+        let value: Value = serde_json::from_str(annotation).map_err(|error| UnreadableRecord::damaged(&error))?;
+        crds::check_record_format(value.get("format").map(Value::to_string).as_deref())?;
+        Self::deserialize(value).map_err(|error| UnreadableRecord::damaged(&error))
     }
 
-    /// Reads the annotation of a live workload.
+    /// Reads the annotation of a live workload. Writers use [`history::History::find_borrowed`], which fails if it is unreadable.
     pub fn of(live: &Value) -> Option<Self> {
-        let fields = Self::parse(live["metadata"]["annotations"][ANNOTATION].as_str()?)?;
+        let fields = Self::parse(live["metadata"]["annotations"][ANNOTATION].as_str()?).ok()?;
         // `kubectl rollout undo` copies the annotation of an earlier canary back from the old `ReplicaSet`.
         let is_stale = fields.pods.is_none() && *Field::MinReadySeconds.get(live) == HELD_MIN_READY_SECONDS;
         (!is_stale).then_some(fields)
@@ -186,6 +205,7 @@ impl BorrowedFields {
         }
         let current = workload["status"]["updateRevision"].as_str().map(str::to_owned);
         Self {
+            format: self.format,
             pods: if let Goal::Hold(pods) = goal { Some(pods) } else { None },
             is_recreating: false,
             previous: if goal == Goal::Release { None } else { self.previous.clone().or(current) },

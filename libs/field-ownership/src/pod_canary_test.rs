@@ -1,6 +1,7 @@
 //! Tests for borrowing the fields of a rolling update and giving them back.
 
 use crds::IntOrPercent::{self, Count, Percent};
+use crds::{MEMBER_RECORD_FORMAT, UnreadableRecord};
 use serde_json::{Value, json};
 
 use crate::pod_canary::history::{History, ReplicaSet, extract_template};
@@ -105,11 +106,25 @@ fn rule_89_partition_is_never_lowered() {
 }
 
 #[test]
-fn rule_89_oversized_annotation_and_unknown_field_are_ignored() {
+fn rule_89_newer_or_damaged_annotation_is_not_absent() {
     let annotation = r#"{"pods": 1, "fields": {"partition": {"original": 0, "borrowed": 9, "owners": []}}}"#;
-    assert!(BorrowedFields::parse(annotation).is_some());
-    assert_eq!(BorrowedFields::parse(&annotation.replace("partition", "replicas")), None);
-    assert_eq!(BorrowedFields::parse(&format!("{annotation:9000}")), None);
+    let find = |text: &str| History::default().find_borrowed(&json!({"metadata": {"annotations": {ANNOTATION: text}}}));
+    assert!(find(annotation).is_ok());
+    for damaged in [annotation.replace("partition", "replicas"), format!("{annotation:9000}"), "{".to_owned()] {
+        assert!(matches!(find(&damaged), Err(UnreadableRecord::Damaged(_))), "{damaged}");
+    }
+    assert_eq!(find(r#"{"format": 99, "fields": []}"#), Err(UnreadableRecord::Newer(99)));
+}
+
+#[test]
+fn rule_89_only_a_new_canary_gets_the_format_number() {
+    let mut held = write(&write(&deployment(), Some(Count(1))), Some(Count(1)));
+    let annotation = &mut held["metadata"]["annotations"][ANNOTATION];
+    let mut record: Value = serde_json::from_str(annotation.as_str().unwrap()).unwrap();
+    assert_eq!(record["format"], MEMBER_RECORD_FORMAT);
+    record.as_object_mut().unwrap().retain(|key, _| key != "format");
+    *annotation = record.to_string().into();
+    assert_eq!(write(&held, Some(Count(1))), held);
 }
 
 /// Returns the `ReplicaSet`s `0`, `1` and so on, from whether each is a canary, and from its desired and ready pods.
@@ -147,7 +162,7 @@ fn rule_89_replica_sets_have_the_old_template_and_the_values_that_an_undo_drops(
     let mut undone = held();
     undone["metadata"]["annotations"][ANNOTATION].take();
     let restarted = history(&[(false, 0, 0), (false, 10, 10), (true, 0, 0), (true, 1, 1)]);
-    let fields = restarted.find_borrowed(&undone);
+    let fields = restarted.find_borrowed(&undone).unwrap();
     assert_eq!(fields.give_back(&undone)["spec"], deployment()["spec"]);
     assert_eq!(restarted.find_previous(&fields), Some("1"));
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crds::AGENT_MANAGER;
+use crds::{AGENT_MANAGER, UnreadableRecord};
 use kube::api::{ListParams, ObjectMeta, PostParams};
 use kube::{Api, Client, ResourceExt as _};
 
@@ -86,17 +86,18 @@ impl StateStore {
         self.chunks.read_head(config_map_name(rollout)).await
     }
 
-    /// Reads the state that a head contains or references. A corrupt state counts as missing.
+    /// Reads the state that a head contains or references. Fails if it is damaged.
     pub async fn load(&self, head: Head) -> Result<StoredState, cluster::Error> {
+        let Some(object) = &head.object else { return Ok(StoredState { state: ManifestState::default(), head }) };
         let parsed = match self.chunks.read_chunks(&head).await? {
             Some(bytes) => encoding::decompress(&bytes),
-            None => limits::parse_embedded(head.get(STATE_KEY).unwrap_or("{}")).map_err(Into::into),
+            None => match head.get(STATE_KEY) {
+                Some(text) => limits::parse_embedded(text).map_err(Into::into),
+                None => Err(std::io::Error::other("its state or one of its chunks is missing or altered")),
+            },
         };
-        let state = parsed.unwrap_or_else(|error| {
-            let config_map = head.object.as_ref().map(kube::ResourceExt::name_any);
-            tracing::error!(config_map, %error, "rollout state ConfigMap is corrupt");
-            ManifestState::default()
-        });
+        let state =
+            parsed.map_err(|error| cluster::Error::unreadable_config_map(object, UnreadableRecord::damaged(&error)))?;
         let operation = "load the rollout state";
         limits::hold_bytes(operation, encoding::json_len(&state))
             .map_err(|source| cluster::Error::TooLarge { operation, source })?;

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crds::{AGENT_MANAGER, FENCES_CONFIG_MAP, FENCES_KEY};
+use crds::{AGENT_MANAGER, FENCES_CONFIG_MAP, FENCES_KEY, MEMBER_RECORD_FORMAT, RECORD_FORMAT_KEY, UnreadableRecord};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::PostParams;
 use kube::{Api, Client};
 
 use super::high_water_marks::HighWaterMarks;
+use crate::cluster::chunks::check_format;
 use crate::cluster::{Error, call, limits};
 
 /// The marks as they were read. Writing them back fails if they have changed in the meantime.
@@ -30,18 +31,12 @@ impl FenceStore {
         Self { api: Api::namespaced(client, namespace) }
     }
 
-    /// Reads the marks with a quorum read.
+    /// Reads the marks with a quorum read. Fails if they are damaged or have a newer format.
     pub async fn read(&self) -> Result<StoredMarks, Error> {
         // A reconcile reads the marks before each write and does not keep them.
         let read = call("read the fences ConfigMap", self.api.get_opt(FENCES_CONFIG_MAP));
         let object = limits::hold_responses(read).await?;
-        let text = object.as_ref().and_then(|object| object.data.as_ref()?.get(FENCES_KEY));
-        let marks = text.and_then(|text| {
-            // Corrupt marks are treated as lost, and the hub's full list rebuilds them.
-            limits::parse_embedded(text)
-                .inspect_err(|error| tracing::error!(%error, "fences ConfigMap is corrupt"))
-                .ok()
-        });
+        let marks = object.as_ref().map(decode_marks).transpose()?.flatten();
         Ok(StoredMarks { marks, object })
     }
 
@@ -53,7 +48,9 @@ impl FenceStore {
         let is_new = stored_marks.object.is_none();
         let mut object = stored_marks.object.unwrap_or_default();
         object.metadata.name = Some(FENCES_CONFIG_MAP.to_owned());
-        object.data.get_or_insert_with(BTreeMap::new).insert(FENCES_KEY.to_owned(), text);
+        let data = object.data.get_or_insert_with(BTreeMap::new);
+        data.insert(FENCES_KEY.to_owned(), text);
+        data.insert(RECORD_FORMAT_KEY.to_owned(), MEMBER_RECORD_FORMAT.to_string());
         if is_new {
             call("create the fences ConfigMap", self.api.create(&parameters, &object)).await.map(drop)
         } else {
@@ -62,4 +59,11 @@ impl FenceStore {
                 .map(drop)
         }
     }
+}
+
+fn decode_marks(object: &ConfigMap) -> Result<Option<HighWaterMarks>, Error> {
+    check_format(object)?;
+    let text = object.data.as_ref().and_then(|data| data.get(FENCES_KEY));
+    let marks = text.map(|text| limits::parse_embedded(text)).transpose();
+    marks.map_err(|error| Error::unreadable_config_map(object, UnreadableRecord::damaged(&error)))
 }

@@ -76,7 +76,7 @@ variables:
 # The annotations that the agent writes, or that the API server changes with the pod template.
 - name: ownAnnotations
   expression: >-
-    variables.resource == 'rollout.example.com/rolloutassignments' ? ['rollout.example.com/spec-hash', 'rollout.example.com/revision-since', 'rollout.example.com/final']
+    variables.resource == 'rollout.example.com/rolloutassignments' ? ['rollout.example.com/spec-hash', 'rollout.example.com/revision-since', 'rollout.example.com/final', 'rollout.example.com/format']
     : variables.resource == 'apiextensions.k8s.io/customresourcedefinitions' ? ['rollout.example.com/release']
     : variables.resource == 'batch/jobs' ? ['rollout.example.com/failures']
     : variables.resource in ['apps/deployments', 'apps/statefulsets'] ? ['rollout.example.com/pod-canary']

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use field_ownership::pod_canary::history::{History, ReplicaSet, extract_template};
-use field_ownership::pod_canary::{Goal, has_borrowed_fields};
+use field_ownership::pod_canary::{ANNOTATION, Goal, has_borrowed_fields};
 use k8s_openapi::api::apps::v1 as apps;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::Api;
@@ -34,7 +34,8 @@ pub(super) async fn end_canary(
             return Ok(result);
         }
         let history = read_history(api, &live).await?;
-        let fields = history.find_borrowed(&live);
+        let fields =
+            history.find_borrowed(&live).with_context(|| format!("cannot read its annotation {ANNOTATION}"))?;
         let mut next = fields.next_state(&live, Goal::Release);
         if promotes && fields.is_recreating {
             bail!("its pod canary was being recreated, so it has the old template; omit --promote-canaries");

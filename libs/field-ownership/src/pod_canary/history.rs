@@ -38,7 +38,9 @@ impl ReplicaSet {
             hash: metadata["labels"][TEMPLATE_HASH_LABEL].as_str()?.to_owned(),
             replicas: i32::deserialize(&live["spec"]["replicas"]).unwrap_or(0),
             ready: i32::deserialize(&live["status"]["readyReplicas"]).unwrap_or(0),
-            borrowed: annotation.and_then(BorrowedFields::parse).filter(|fields| fields.pods.is_some()),
+            borrowed: annotation
+                .and_then(|text| BorrowedFields::parse(text).ok())
+                .filter(|fields| fields.pods.is_some()),
         })
     }
 
@@ -71,9 +73,14 @@ impl History {
 
     /// Returns the fields that a workload has lent. `kubectl rollout undo` replaces the annotations of a Deployment, but the
     /// canary's `ReplicaSet` has a copy.
-    pub fn find_borrowed(&self, live: &Value) -> BorrowedFields {
+    ///
+    /// # Errors
+    ///
+    /// Fails if the workload's annotation is damaged or has a newer format.
+    pub fn find_borrowed(&self, live: &Value) -> Result<BorrowedFields, crds::UnreadableRecord> {
+        live["metadata"]["annotations"][ANNOTATION].as_str().map(BorrowedFields::parse).transpose()?;
         let copy = || self.0.iter().rev().find_map(|set| set.borrowed.clone());
-        BorrowedFields::of(live).or_else(copy).unwrap_or_default()
+        Ok(BorrowedFields::of(live).or_else(copy).unwrap_or_default())
     }
 
     /// Returns the name of the `ReplicaSet` or `ControllerRevision` that has the template of the old pods.
