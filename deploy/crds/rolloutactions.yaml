@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+9b661204
+    rollout.example.com/release: 0.1.0+e342f823
   name: rolloutactions.rollout.example.com
 spec:
   group: rollout.example.com
@@ -75,7 +75,7 @@ spec:
                   PodCanaryUnsupported if an approval guards the pods. Abort: ends the run and rolls
                   back every updated cluster. Retry: rolls out a rolled-back or failed revision again, reassigns it to clusters
                   whose failure was tolerated or that failed to catch up, or restarts expired deadlines. Resume: continues a run
-                  that waits with reason StoreRebuilt, EarlierRevisionRejected, RollbackBlocked, NoRequestMetrics, BaselineFailing,
+                  that waits with reason RecordsUnreadable, StoreRebuilt, EarlierRevisionRejected, RollbackBlocked, NoRequestMetrics, BaselineFailing,
                   UnchangedClustersFailing, PodCanaryUnsupported, PodCanaryNoTraffic, TrafficDropped, SlowerThanBaseline,
                   ManualUndo or EarlierStageFailing. AcceptHub: accepts the current state of the hub, which releases all rollouts that are on hold
                   with reason HubRestored.

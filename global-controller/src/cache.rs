@@ -22,6 +22,7 @@ pub(crate) mod settings;
 pub(crate) mod snapshot;
 pub(crate) mod store_loss;
 pub(crate) mod streams;
+pub(crate) mod unreadable;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -14,6 +14,7 @@ mod hub_restore;
 mod loop_state;
 mod queue;
 pub(crate) mod reachability;
+mod rebuild;
 mod recovery;
 pub(crate) mod revocation;
 mod store_rewind;
@@ -26,7 +27,7 @@ use std::time::Duration;
 use crds::Revision;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use rollout_core::{Command, Decider, Decision, Inputs, MIN_BATCH_SIZE, MemberInfo, MemberMap, Timestamp};
+use rollout_core::{Command, Decider, Decision, Inputs, MIN_BATCH_SIZE, MemberInfo, MemberMap, Timestamp, WaitingOn};
 use store::{Store, TermFence};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -231,7 +232,7 @@ impl<'a> Driver<'a> {
         let mut hub_freshness = HubFreshness::Fresh;
         loop {
             // Each lock is released before the next is taken.
-            let is_rewound = self.caches.mirror.read().rewind_evidence.is_some();
+            let is_rewound = self.caches.mirror.read().needs_new_epoch();
             if is_rewound || self.caches.epoch_reported_by_members(self.epoch).is_some() {
                 return StopReason::StoreRewound;
             }
@@ -349,6 +350,10 @@ impl<'a> Driver<'a> {
 
     /// Makes one decision for a rollout. Returns `None` if there is nothing to write.
     async fn prepare_decision(&mut self, uid: &str, members: &MemberMap<MemberInfo>) -> Option<Box<PendingCommit<'a>>> {
+        if let Some(hold) = self.caches.unreadable_hold(uid) {
+            self.rebuild_if_requested(uid, members, &hold).await;
+            return None;
+        }
         if let Some(evidence) = self
             .caches
             .catch_panic(uid, || self.detect_rewind(uid, members))
@@ -401,6 +406,25 @@ impl<'a> Driver<'a> {
         }
         (is_changed || archives || decision.state.is_fully_deleted())
             .then(|| Box::new(PendingCommit { commit, basis, decision, archives }))
+    }
+
+    /// Writes the next transaction that rebuilds a rollout with unreadable records, if a user has asked for that.
+    async fn rebuild_if_requested(&mut self, uid: &str, members: &MemberMap<MemberInfo>, hold: &WaitingOn) {
+        self.rollouts.remove(uid);
+        if !self.caches.mirror.read().is_consistent() {
+            return self.queue.wake_at(uid, Instant::now() + CACHE_SYNC_POLL_INTERVAL);
+        }
+        let Some(snapshot) = self.caches.catch_panic(uid, || self.caches.snapshot(uid, members)) else { return };
+        let Some(consent) = rebuild::find_consent(&snapshot) else { return };
+        let delay = match rebuild::write_next(&self.prepare_commit(uid), &snapshot.inputs, hold, consent).await {
+            Ok(CommitOutcome::Fenced) => return,
+            Ok(CommitOutcome::Committed | CommitOutcome::Unchanged) => Duration::ZERO,
+            Err(error) => {
+                tracing::warn!(uid, error = with_causes(&error), "failed to rebuild unreadable records");
+                RETRY_DELAY
+            }
+        };
+        self.queue.wake_at(uid, Instant::now() + delay);
     }
 
     fn finish_commit(&mut self, FinishedCommit { pending, result }: FinishedCommit<'_>) -> ReconcileOutcome {

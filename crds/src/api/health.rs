@@ -26,6 +26,18 @@ pub struct ControllerHealth {
     pub leader: Option<String>,
     /// The error of a linearizable read, which needs a quorum. Unset if the read succeeded.
     pub store_error: Option<String>,
+    /// Names both formats if the store has a newer one than the replica can read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newer_format: Option<String>,
+    /// The number of store records that cannot be decoded.
+    #[serde(default)]
+    pub unreadable_records: usize,
+    /// The keys of the first few.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreadable_keys: Vec<String>,
+    /// Why a replica cannot write, by its ID. An external store has the ID "etcd".
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unwritable_replicas: BTreeMap<String, String>,
     /// Which side queries Prometheus, unless a rollout chooses.
     #[serde(default)]
     pub measured_from: crate::MeasuredFrom,

@@ -134,6 +134,9 @@ pub struct HistoryGaps {
     /// missing.
     #[serde(default)]
     pub missing_files: usize,
+    /// The number of records that were left out because they cannot be decoded.
+    #[serde(default)]
+    pub unreadable_records: usize,
 }
 
 /// The response of `GET /api/v1/runs`: finished runs, newest first.

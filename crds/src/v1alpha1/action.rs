@@ -97,7 +97,7 @@ pub struct RolloutActionSpec {
     /// PodCanaryUnsupported if an approval guards the pods. Abort: ends the run and rolls
     /// back every updated cluster. Retry: rolls out a rolled-back or failed revision again, reassigns it to clusters
     /// whose failure was tolerated or that failed to catch up, or restarts expired deadlines. Resume: continues a run
-    /// that waits with reason StoreRebuilt, EarlierRevisionRejected, RollbackBlocked, NoRequestMetrics, BaselineFailing,
+    /// that waits with reason RecordsUnreadable, StoreRebuilt, EarlierRevisionRejected, RollbackBlocked, NoRequestMetrics, BaselineFailing,
     /// UnchangedClustersFailing, PodCanaryUnsupported, PodCanaryNoTraffic, TrafficDropped, SlowerThanBaseline,
     /// ManualUndo or EarlierStageFailing. AcceptHub: accepts the current state of the hub, which releases all rollouts that are on hold
     /// with reason HubRestored.

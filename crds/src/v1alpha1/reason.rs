@@ -220,6 +220,8 @@ reasons! {
         HubUnreachable: Hold, Itself, Public, "Hub unreachable";
         HubRestored: Hold, User, Confidential, "Hub restored from a backup";
         RolloutMissing: Hold, Itself, Public, "Rollout missing from the hub";
+        RecordsUnreadable: Hold, User, Public, "Stored records cannot be read",
+            resume Rollout: "Discards the unreadable records, and rebuilds the rollout's state from its status and its assignments.";
         StoreRebuilt: Hold, User, Public, "Controller store rebuilt",
             resume Rollout: "Resumes the run that was recovered after the controller's store was lost.";
     }

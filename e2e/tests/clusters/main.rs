@@ -102,6 +102,7 @@ mod tutorials;
 mod two_members;
 mod unreachable;
 mod unreadable_member_records;
+mod unreadable_records;
 mod untrusted_clients;
 mod variables;
 mod watches;

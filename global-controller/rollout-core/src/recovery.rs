@@ -26,8 +26,8 @@ use crate::planning::version::describe_revision;
 use checkpoint::{Checkpoint, SavedRun};
 pub(crate) use member::{AdoptedMember, adopt_member};
 
-/// Returns whether the state must be adopted first, because its records are from an earlier epoch or a member reports a
-/// later run.
+/// Returns whether the state must be adopted first, because its records are from an earlier epoch or were unreadable, or a
+/// member reports a later run.
 pub(crate) fn needs_adoption(state: &RolloutState, recovery: &Recovery) -> bool {
     let header = &state.header;
     let has_runs = header.runs_started > RunNumber::NONE || recovery.status.run > 0;
@@ -35,7 +35,7 @@ pub(crate) fn needs_adoption(state: &RolloutState, recovery: &Recovery) -> bool 
         .assignments
         .values()
         .any(|assignment| RunNumber::new(assignment.spec.rollout.run) > header.runs_started);
-    (has_runs && header.epoch != recovery.epoch) || has_later_run
+    (has_runs && header.epoch != recovery.epoch) || has_later_run || header.rebuild_requested_at.is_some()
 }
 
 /// Returns whether the rollout is still being recovered. Until recovery completes, its decisions do nothing else.
@@ -105,8 +105,10 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     let is_status_current = recovery.is_current && RunNumber::new(status.run) == state.header.runs_started;
     let is_finished = state.run().is_some_and(Run::is_finished)
         && matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack | Phase::Failed));
+    // If a `Rollback` action has requested the rebuild, it must not count as an action from before the loss.
+    let lost_at = state.header.rebuild_requested_at.take().unwrap_or(inputs.now);
     if !is_finished || !is_status_current {
-        state.header.rebuilt_at = Some(inputs.now);
+        state.header.rebuilt_at = Some(lost_at);
     }
     state
 }

@@ -50,6 +50,15 @@ pub enum WaitingOn {
         /// The time from which the rollout counts as deleted.
         until: Timestamp,
     },
+    /// A stored record of the rollout cannot be decoded. The driver makes no decisions meanwhile.
+    RecordsUnreadable {
+        /// The key of the record, or the field of the status.
+        record: String,
+        /// Why decoding failed.
+        error: String,
+        /// The number of further unreadable records.
+        others: usize,
+    },
     /// The store was lost or rewound during a run, and an operator must decide how to continue.
     StoreRebuilt {
         /// The number and revision of the run, if known.
@@ -465,6 +474,7 @@ impl WaitingOn {
             Self::Invalid { problems } => problems.iter().find_map(|one| one.scope.reason()).unwrap_or(Reason::Invalid),
             Self::HubRestored { .. } => Reason::HubRestored,
             Self::RolloutMissing { .. } => Reason::RolloutMissing,
+            Self::RecordsUnreadable { .. } => Reason::RecordsUnreadable,
             Self::StoreRebuilt { .. } => Reason::StoreRebuilt,
             Self::NoPayload => Reason::NoPayload,
             Self::TargetMissing { .. } => Reason::TargetMissing,

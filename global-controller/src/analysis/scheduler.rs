@@ -147,6 +147,9 @@ impl RoundScheduler {
     /// Starts the waiting rounds that now have a slot, and then starts or queues those of `uids` that are due.
     fn start_rounds(&mut self, uids: BTreeSet<String>) {
         let is_measured = |uid: &String| {
+            if self.measurer.caches.unreadable_hold(uid).is_some() {
+                return false;
+            }
             let mirror = self.measurer.caches.mirror.read();
             mirror.rollout(uid).is_some_and(|stored| {
                 rollout_core::is_measured(&stored.state)

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::Caches;
 use crate::cache::hub::HubRollout;
 use crate::cache::mirror::Mirror;
+use crate::common::keys;
 
 impl Caches {
     /// For a rollout that has not started, adds the claims that are reserved for older unstarted rollouts, which are
@@ -34,6 +35,8 @@ impl Caches {
                         .metadata
                         .uid
                         .as_ref()
+                        // A rollout with unreadable claims must not lose its objects to a newer one.
+                        .filter(|uid| mirror.unreadable.get(&keys::claims(uid)).is_none())
                         .and_then(|uid| mirror.runs_started(uid))
                         .is_some_and(|runs| runs > RunNumber::NONE)
                 })

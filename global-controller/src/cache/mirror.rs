@@ -9,6 +9,7 @@ mod follow;
 mod interner;
 pub(crate) mod shared;
 mod table;
+mod unreadable;
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use rollout_core::{
     Map, MemberMap, ReceivedAlerts, RetainedStates, RolloutState, RunHistoryEntry, RunNumber, Sample, SampleKey,
-    Samples,
+    Samples, Timestamp,
 };
 use serde::de::DeserializeOwned;
 use store::KeyChange;
@@ -27,13 +28,14 @@ pub(crate) use follow::{catch_up, follow};
 use interner::RecordInterner;
 pub(crate) use shared::SharedMirror;
 use table::{MemberTable, Row, remove_nested};
+use unreadable::{Change, UnreadableRecords};
 
 use crate::cache::bus::Notification;
-use crate::common::keys::Key;
+use crate::common::keys::{self, Key};
 use crate::common::records::format::{self, NewerFormat};
 use crate::common::records::{
-    AheadRecord, EnrollmentRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, ReachabilityRecord,
-    RecoveryRecord, RewindEvidence, decode,
+    AheadRecord, EnrollmentRecord, HeaderRecord, HubRecord, HubRestore, OutboxRecord, PlanRecord, ReachabilityRecord,
+    RecoveryRecord, RewindEvidence,
 };
 
 /// The stored records of a rollout.
@@ -112,6 +114,10 @@ pub(crate) struct Mirror {
     uploads: BTreeMap<String, MemberMap<RolloutAssignment>>,
     /// Rollouts by UID.
     rollouts: BTreeMap<String, StoredRollout>,
+    /// The plans of the rollouts whose header is unreadable, by UID. A plan applies only to a state with its latest run.
+    deferred_plans: BTreeMap<String, PlanRecord>,
+    /// The records that cannot be decoded. All other fields lack them.
+    pub unreadable: UnreadableRecords,
     assignments: MemberTable<RolloutAssignmentSpec>,
     /// Assignments for objects on the hub, as (member, rollout name).
     hub_assignments: BTreeSet<(String, String)>,
@@ -146,6 +152,17 @@ impl Mirror {
         self.format.map_or(Ok(()), format::check)
     }
 
+    /// Returns the number of unreadable records. Those of a newer format are not damaged, so they are not counted.
+    pub fn count_unreadable(&self) -> Result<usize, NewerFormat> {
+        self.check_format().map(|()| self.unreadable.count())
+    }
+
+    /// Returns whether the store was rewound, or an unreadable record leaves open which assignments are current.
+    pub fn needs_new_epoch(&self) -> bool {
+        self.rewind_evidence.is_some()
+            || [keys::EPOCH, keys::RECOVERY, keys::REWIND].iter().any(|key| self.unreadable.get(key).is_some())
+    }
+
     /// Frees the assignments and reports, so that a reload does not need memory for two copies. The mirror is
     /// inconsistent until it is replaced.
     fn release_for_reload(&mut self) {
@@ -153,8 +170,13 @@ impl Mirror {
         self.consistent_from = self.revision + 1;
     }
 
-    /// Returns the records of a rollout.
+    /// Returns the records of a rollout, unless its runs are unreadable.
     pub fn rollout(&self, uid: &str) -> Option<&StoredRollout> {
+        self.partial_rollout(uid).filter(|_| !self.unreadable.hides_runs(uid))
+    }
+
+    /// Returns what could be read of a rollout, which is no basis for a decision.
+    pub fn partial_rollout(&self, uid: &str) -> Option<&StoredRollout> {
         self.rollouts.get(uid)
     }
 
@@ -265,7 +287,7 @@ impl Mirror {
 
     /// Returns the keys of a rollout's stored artifacts.
     pub fn artifact_keys(&self, uid: &str) -> Vec<String> {
-        let prefix = crate::common::keys::artifacts_of(uid);
+        let prefix = keys::artifacts_of(uid);
         self.artifact_keys.range(prefix.clone()..).take_while(|key| key.starts_with(&prefix)).cloned().collect()
     }
 
@@ -285,40 +307,29 @@ impl Mirror {
     }
 
     /// Applies a change to one key and returns the notifications to send.
-    pub fn apply(&mut self, change: &KeyChange, revision: u64) -> Vec<Notification> {
-        let KeyChange { key, value } = change;
-        let value = value.as_deref();
+    pub fn apply(&mut self, KeyChange { key, value }: &KeyChange, revision: u64) -> Vec<Notification> {
+        let mut change = Change { key, value: value.as_deref(), revision, error: None };
+        let mut notifications = self.apply_record(&mut change);
+        notifications.extend(self.unreadable.update(change));
+        notifications
+    }
+
+    fn apply_record(&mut self, change: &mut Change<'_>) -> Vec<Notification> {
+        let Change { key, value, revision, .. } = *change;
         match Key::parse(key) {
-            Some(Key::Format) => {
-                self.format = decode_value(key, value);
-                vec![Notification::Everything]
-            }
-            Some(Key::Epoch) => {
-                self.epoch = value.and_then(|value| decode(key, value));
-                vec![Notification::Everything]
-            }
-            Some(Key::Recovery) => {
-                self.recovery = value.and_then(|value| decode(key, value));
-                vec![Notification::Everything]
-            }
-            Some(Key::Rewind) => {
-                self.rewind_evidence = value.and_then(|value| decode(key, value));
-                vec![Notification::Everything]
-            }
-            Some(Key::Hub) => self.apply_hub_record(key, value, revision),
-            Some(Key::Header { uid }) => self.apply_header(key, uid, value, revision),
-            Some(Key::Plan { uid }) => {
-                let Some(stored) = self.rollouts.get_mut(uid) else { return rollout_changed(uid) };
-                let plan: PlanRecord = value.and_then(|value| decode(key, value)).unwrap_or_default();
-                stored.plan_revision = value.map(|_| revision);
-                stored.update(uid, |state| plan.write_to(state))
-            }
-            Some(Key::History { uid }) => self.apply_history(uid, decode_value(key, value).unwrap_or_default()),
-            Some(Key::Payload { uid, revision }) => self.apply_payload(key, uid, revision, value),
+            Some(Key::Format) => set_global(&mut self.format, change),
+            Some(Key::Epoch) => set_global(&mut self.epoch, change),
+            Some(Key::Recovery) => set_global(&mut self.recovery, change),
+            Some(Key::Rewind) => set_global(&mut self.rewind_evidence, change),
+            Some(Key::Hub) => self.apply_hub_record(change),
+            Some(Key::Header { uid }) => self.apply_header(uid, change),
+            Some(Key::Plan { uid }) => self.apply_plan(uid, change),
+            Some(Key::History { uid }) => self.apply_history(uid, change.decode().unwrap_or_default()),
+            Some(Key::Payload { uid, revision }) => self.apply_payload(uid, revision, change.decode()),
             Some(Key::ArtifactChunk) => self.apply_artifact_chunk(key, value),
             Some(Key::Member { uid, member }) => {
+                let mut record = change.decode();
                 if let Some(stored) = self.rollouts.get_mut(uid) {
-                    let mut record = decode_value(key, value);
                     if let Some(record) = &mut record {
                         self.interner.intern_record(record);
                     }
@@ -327,69 +338,63 @@ impl Mirror {
                 rollout_changed(uid)
             }
             Some(Key::Assignment { member, rollout }) => {
-                let spec = value.and_then(|value| decode(key, value));
-                self.apply_assignment(member, rollout, spec, revision)
+                self.apply_assignment(member, rollout, change.decode(), revision)
             }
-            Some(Key::Report { member, rollout }) => {
-                self.apply_report(member, rollout, decode_value(key, value), revision)
-            }
-            Some(Key::Info { member }) => self.apply_info(member, decode_value(key, value)),
+            Some(Key::Report { member, rollout }) => self.apply_report(member, rollout, change.decode(), revision),
+            Some(Key::Info { member }) => self.apply_info(member, change.decode()),
             Some(Key::Reachability { member }) => {
-                self.apply_member(member, |stored| stored.reachability = decode_value(key, value))
+                self.apply_member(member, |stored| stored.reachability = change.decode())
             }
             Some(Key::UploadComplete { member }) => {
-                self.apply_member(member, |stored| stored.uploaded_epoch = decode_value(key, value))
+                self.apply_member(member, |stored| stored.uploaded_epoch = change.decode())
             }
-            Some(Key::Problem { member }) => {
-                self.apply_member(member, |stored| stored.problem = decode_value(key, value))
-            }
+            Some(Key::Problem { member }) => self.apply_member(member, |stored| stored.problem = change.decode()),
             Some(Key::Ahead { member }) => {
-                set_or_remove(&mut self.members_ahead, member, value.and_then(|value| decode(key, value)));
+                set_or_remove(&mut self.members_ahead, member, change.decode());
                 // One more member that is ahead may confirm a store rewind.
                 vec![Notification::Everything]
             }
-            Some(Key::Binding { member }) => self.bindings.set_record(member, decode_value(key, value)),
-            Some(Key::ObservedCluster { member }) => {
-                self.bindings.set_observed_cluster(member, decode_value(key, value))
-            }
+            Some(Key::Binding { member }) => self.bindings.set_record(member, change.decode()),
+            Some(Key::ObservedCluster { member }) => self.bindings.set_observed_cluster(member, change.decode()),
             Some(Key::Enrollment { member }) => {
-                set_or_remove(&mut self.enrollments, member, value.and_then(|value| decode(key, value)));
+                set_or_remove(&mut self.enrollments, member, change.decode());
                 // Closes streams that use an older certificate.
                 vec![Notification::Member { name: member.to_owned() }]
             }
-            Some(Key::UploadedAssignment { member, rollout }) => {
-                self.apply_upload(member, rollout, value.and_then(|value| decode(key, value)))
-            }
+            Some(Key::UploadedAssignment { member, rollout }) => self.apply_upload(member, rollout, change.decode()),
             Some(Key::ClaimsVersion) => {
                 self.claims.version = value.map(|_| revision);
                 Vec::new()
             }
             Some(Key::Claims { uid }) => {
-                let targets = self.claims.set(uid, decode_value(key, value).as_ref());
+                let targets = self.claims.set(uid, change.decode().as_ref());
                 targets.into_iter().map(|target| Notification::Claims { target }).collect()
             }
             Some(Key::Retained { uid, member }) => {
                 self.retained.set(
                     uid,
                     &member.into(),
-                    decode_value(key, value).map(|state| self.interner.intern_retained(state)),
+                    change.decode().map(|state| self.interner.intern_retained(state)),
                 );
                 // The release of the claims follows, and notifies the rollouts that may inherit the state.
                 Vec::new()
             }
-            Some(Key::Sample { uid, key: series }) => self.apply_sample(uid, series, decode_value(key, value)),
-            Some(Key::Alert { fingerprint }) => self.apply_alert(fingerprint, decode_value(key, value)),
-            Some(Key::Outbox) => self.apply_outbox_record(key, value),
+            Some(Key::Sample { uid, key: series }) => self.apply_sample(uid, series, change.decode()),
+            Some(Key::Alert { fingerprint }) => self.apply_alert(fingerprint, change.decode()),
+            Some(Key::Outbox) => {
+                set_shared(&mut self.outbox, key, change.decode());
+                vec![Notification::Outbox]
+            }
             // Decisions are read from the store on demand. Keys from a newer release are ignored.
             Some(Key::Decision { .. } | Key::Journal) | None => Vec::new(),
         }
     }
 
-    fn apply_payload(&mut self, key: &str, uid: &str, revision: &str, value: Option<&[u8]>) -> Vec<Notification> {
+    fn apply_payload(&mut self, uid: &str, revision: &str, payload: Option<crds::Payload>) -> Vec<Notification> {
         if let Some(stored) = self.rollouts.get_mut(uid) {
             let payloads = &mut stored.state.history.payloads;
             let revision = Revision(revision.into());
-            match value.and_then(|value| decode(key, value)) {
+            match payload {
                 Some(payload) => drop(payloads.insert(revision, payload)),
                 None => drop(payloads.remove(&revision)),
             }
@@ -402,20 +407,21 @@ impl Mirror {
         vec![Notification::Alerts]
     }
 
-    fn apply_outbox_record(&mut self, key: &str, value: Option<&[u8]>) -> Vec<Notification> {
-        set_shared(&mut self.outbox, key, decode_value(key, value));
-        vec![Notification::Outbox]
-    }
-
     fn apply_artifact_chunk(&mut self, key: &str, value: Option<&[u8]>) -> Vec<Notification> {
         self.artifact_keys.remove(key);
         self.artifact_keys.extend(value.map(|_| key.to_owned()));
         Vec::new()
     }
 
-    fn apply_hub_record(&mut self, key: &str, value: Option<&[u8]>, revision: u64) -> Vec<Notification> {
-        self.hub_record_revision = value.map(|_| revision);
-        let old = std::mem::replace(&mut self.hub_record, decode_value(key, value).unwrap_or_default());
+    fn apply_hub_record(&mut self, change: &mut Change<'_>) -> Vec<Notification> {
+        self.hub_record_revision = change.value.map(|_| change.revision);
+        let mut record: HubRecord = change.decode().unwrap_or_default();
+        // The record may have held all rollouts. Accepting the hub replaces it.
+        if change.error.is_some() {
+            let evidence = format!("record {} is unreadable, so a restore cannot be ruled out", change.key);
+            record.restored = Some(HubRestore { since: Timestamp::EPOCH, evidence });
+        }
+        let old = std::mem::replace(&mut self.hub_record, record);
         // The marker advances with every new rollout, and is no input of a decision.
         let is_same = (old.accepted, &old.restored) == (self.hub_record.accepted, &self.hub_record.restored);
         if is_same { Vec::new() } else { vec![Notification::Everything] }
@@ -445,19 +451,37 @@ impl Mirror {
 
     /// Applies a header. It comes first in key order and in every transaction, so the rollout exists when its other
     /// records arrive.
-    fn apply_header(&mut self, key: &str, uid: &str, value: Option<&[u8]>, revision: u64) -> Vec<Notification> {
-        let Some(value) = value else {
+    fn apply_header(&mut self, uid: &str, change: &mut Change<'_>) -> Vec<Notification> {
+        if change.value.is_none() {
             self.rollouts.remove(uid);
+            self.deferred_plans.remove(uid);
             return rollout_changed(uid);
-        };
-        let Some(record) = decode::<HeaderRecord>(key, value) else { return Vec::new() };
+        }
         let stored = self.rollouts.entry(uid.to_owned()).or_insert_with(|| StoredRollout {
-            state: RolloutState::new(&record.header.name, &record.header.uid),
-            header_revision: revision,
+            state: RolloutState::new(&"".into(), uid),
+            header_revision: change.revision,
             plan_revision: None,
         });
-        stored.header_revision = revision;
-        stored.update(uid, |state| record.write_to(state))
+        stored.header_revision = change.revision;
+        let Some(record) = change.decode::<HeaderRecord>() else { return Vec::new() };
+        let plan = self.deferred_plans.remove(uid);
+        stored.update(uid, |state| {
+            record.write_to(state);
+            if let Some(plan) = plan {
+                plan.write_to(state);
+            }
+        })
+    }
+
+    fn apply_plan(&mut self, uid: &str, change: &mut Change<'_>) -> Vec<Notification> {
+        let plan: PlanRecord = change.decode().unwrap_or_default();
+        let Some(stored) = self.rollouts.get_mut(uid) else { return rollout_changed(uid) };
+        stored.plan_revision = change.value.map(|_| change.revision);
+        if self.unreadable.get(&keys::header(uid)).is_some() {
+            self.deferred_plans.insert(uid.to_owned(), plan);
+            return Vec::new();
+        }
+        stored.update(uid, |state| plan.write_to(state))
     }
 
     fn apply_history(&mut self, uid: &str, runs: Vec<RunHistoryEntry>) -> Vec<Notification> {
@@ -525,9 +549,10 @@ impl Mirror {
     }
 }
 
-/// Decodes the value of a key. Returns `None` if it was deleted or is unreadable.
-fn decode_value<T: DeserializeOwned>(key: &str, value: Option<&[u8]>) -> Option<T> {
-    value.and_then(|value| decode(key, value))
+/// Sets a record that can affect every rollout.
+fn set_global<T: DeserializeOwned>(record: &mut Option<T>, change: &mut Change<'_>) -> Vec<Notification> {
+    *record = change.decode();
+    vec![Notification::Everything]
 }
 
 /// Wraps a spec in the `RolloutAssignment` object that members store.

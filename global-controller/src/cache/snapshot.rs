@@ -307,6 +307,9 @@ impl Caches {
 
     /// Returns the status and conditions of a rollout, or `None` while its spec is waiting for validation.
     pub fn summary(&self, uid: &str, members: &MemberMap<MemberInfo>) -> Option<Summary> {
+        if let Some(summary) = self.unreadable_summary(uid) {
+            return Some(summary);
+        }
         let summary = self.catch_panic(uid, || {
             let snapshot = self.snapshot(uid, members);
             snapshot.is_validated.then(|| summarize(&snapshot.state, &snapshot.inputs))

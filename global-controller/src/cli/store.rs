@@ -3,6 +3,7 @@
 //! Each subcommand has its own module. Results go to stdout as text or JSON, and errors are returned to the caller.
 
 mod backup;
+mod discard;
 mod inspect;
 mod members;
 mod output;
@@ -39,6 +40,8 @@ pub enum StoreCommand {
     Restore(restore::Arguments),
     /// Print the value of a key in a running store. Downloads the entire state.
     Inspect(inspect::Arguments),
+    /// Delete unreadable records from a running store, except those that put a rollout on hold.
+    Discard(discard::Arguments),
     /// List or change the replicas of a running store.
     #[command(subcommand)]
     Members(members::MembersCommand),
@@ -50,6 +53,7 @@ pub async fn run(command: StoreCommand) -> Result<()> {
         StoreCommand::Backup(arguments) => backup::run(arguments).await,
         StoreCommand::Restore(arguments) => restore::run(&arguments),
         StoreCommand::Inspect(arguments) => inspect::run(arguments).await,
+        StoreCommand::Discard(arguments) => discard::run(arguments).await,
         StoreCommand::Members(command) => members::run(command).await,
     }
 }

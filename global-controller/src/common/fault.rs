@@ -1,4 +1,4 @@
-//! Fault injection for tests: crash points that act like `kill -9`, and clock skew.
+//! Fault injection for tests: crash points that act like `kill -9`, clock skew, and damaged records.
 //!
 //! `CLUSTERROLLOUT_FAULT_FILE` names a file. While the file exists and contains `STAGE` or `STAGE:N`, the leader kills
 //! itself the Nth time it reaches that stage (N defaults to 1). It deletes the file first, so one file causes exactly
@@ -7,16 +7,20 @@
 //!
 //! While the same path with the suffix `.clock` contains `ID MILLISECONDS`, the clock of that replica runs ahead by
 //! that amount.
+//!
+//! If the same path with the suffix `.put` contains `["KEY", "VALUE"]`, one replica deletes the file and writes that value to
+//! the store.
 
 mod stage;
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use parking_lot::Mutex;
-use store::{Leadership, Store};
+use store::{Leadership, Op, Store};
 use tokio::sync::watch;
 
 pub(crate) use self::stage::Stage;
@@ -61,6 +65,7 @@ static FAULT_FILE: OnceLock<Option<FaultFile>> = OnceLock::new();
 pub(crate) fn init(store: &Store) {
     let file = std::env::var_os(FAULT_FILE_ENV).map(PathBuf::from);
     if let Some(file) = &file {
+        tokio::spawn(write_requested_values(store.clone(), file.with_added_extension("put")));
         let file = file.display();
         tracing::warn!(%file, "{FAULT_FILE_ENV} is set: fault injection is enabled and this process may kill itself (for tests only)");
     }
@@ -70,6 +75,19 @@ pub(crate) fn init(store: &Store) {
         leadership: store.leadership(),
         hits: Mutex::default(),
     }));
+}
+
+async fn write_requested_values(store: Store, file: PathBuf) {
+    loop {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        if let Ok(text) = std::fs::read_to_string(&file)
+            && let Ok((key, value)) = serde_json::from_str::<(String, String)>(&text)
+            && std::fs::remove_file(&file).is_ok()
+        {
+            let outcome = store.txn(None, Vec::new(), vec![Op::Put { key, value: value.into() }]).await;
+            tracing::warn!(text, ?outcome, "wrote a value as requested by the fault file");
+        }
+    }
 }
 
 /// Marks a crash point. Does not return if the fault file selects this hit.

@@ -7,6 +7,7 @@ pub(crate) mod queries;
 #[cfg(test)]
 mod reference_test;
 pub(crate) mod rollouts;
+mod store;
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
@@ -24,6 +25,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
+use self::store::StoreMetrics;
 pub use alerts::AlertMetrics;
 use memory::MemoryMetrics;
 use notifications::NotificationMetrics;
@@ -155,6 +157,8 @@ pub(crate) struct Metrics {
     pub consistency_faults: Gauge,
     /// Memory usage and limit.
     pub memory: MemoryMetrics,
+    /// Whether the store can be read and written.
+    pub store: StoreMetrics,
     /// Alert delivery.
     pub alerts: AlertMetrics,
     /// Notification delivery.
@@ -199,6 +203,7 @@ impl Metrics {
             queries: QueryMetrics::default(),
             consistency_faults: Gauge::default(),
             memory: MemoryMetrics::default(),
+            store: StoreMetrics::default(),
             alerts: AlertMetrics::default(),
             notifications: NotificationMetrics::default(),
             rollouts: RolloutMetrics::default(),
@@ -245,6 +250,7 @@ impl Metrics {
         let help = "Times that this replica restored a CA Secret from memory";
         registry.register("ca_secret_restores", help, metrics.ca_secret_restores.clone());
         metrics.memory.register(registry);
+        metrics.store.register(registry);
         metrics.queries.register(registry);
         metrics.alerts.register(registry);
         metrics.notifications.register(registry);

@@ -68,6 +68,9 @@ impl HeaderRecord {
     /// Applies the record to a state, preserving what the plan record holds.
     pub fn write_to(self, state: &mut RolloutState) {
         let admitted = state.runs.pop().map(|run| run.admitted).unwrap_or_default();
+        if self.run.is_none() {
+            state.runs.clear();
+        }
         state.runs.extend(self.run.map(|run| Run { admitted, ..run }));
         state.header = self.header;
     }

@@ -24,9 +24,9 @@ pub(crate) const ARCHIVE_INTERVAL: u64 = 25;
 /// Number of decisions that are retained whatever their size, so that the next leader finds their Events.
 const MIN_RETAINED_DECISIONS: u64 = 4;
 /// Decisions read per page when archiving: more than a rollout normally has.
-const ARCHIVE_PAGE_SIZE: usize = 500;
+pub(super) const ARCHIVE_PAGE_SIZE: usize = 500;
 /// Keys deleted per transaction,  within the limit of every store backend.
-const DELETE_BATCH_SIZE: usize = 90;
+pub(super) const DELETE_BATCH_SIZE: usize = 90;
 
 /// A [`crds::FullPayload`] to write. The manifests stay JSON, so that the decision loop never parses them.
 #[derive(Serialize)]
@@ -185,7 +185,12 @@ impl Commit<'_> {
         Ok(unused.take(DELETE_BATCH_SIZE).map(|key| Op::Delete { key }).collect())
     }
 
-    async fn write(&self, conditions: Vec<Precondition>, operations: Vec<Op>) -> Result<CommitOutcome, Error> {
+    /// Writes a transaction, and waits until the mirror shows it.
+    pub(super) async fn write(
+        &self,
+        conditions: Vec<Precondition>,
+        operations: Vec<Op>,
+    ) -> Result<CommitOutcome, Error> {
         let started = std::time::Instant::now();
         let result = self.store.txn(Some(self.term_fence), conditions, operations).await;
         let label = match &result {
@@ -412,7 +417,7 @@ pub(super) async fn delete_expired_states(store: &Store, mirror: &SharedMirror, 
     }
 }
 
-fn op_size(op: &Op) -> usize {
+pub(super) fn op_size(op: &Op) -> usize {
     match op {
         Op::Put { key, value } => key.len() + value.len(),
         Op::Delete { key } => key.len(),

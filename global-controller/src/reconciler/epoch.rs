@@ -73,11 +73,11 @@ async fn establish_epoch(
     term_fence: TermFence,
 ) -> Result<i64> {
     let entry = store.get(keys::EPOCH).await.context("failed to read the epoch")?;
-    let stored: Option<i64> = entry
-        .as_ref()
-        .map(|entry| serde_json::from_slice(&entry.value))
-        .transpose()
-        .context("the stored epoch is not a number")?;
+    // A new epoch replaces each of these records if it is unreadable.
+    let stored: Option<i64> = entry.as_ref().and_then(|entry| decode(keys::EPOCH, &entry.value));
+    let recovery = store.get(keys::RECOVERY).await.context("failed to read the recovery record")?;
+    let is_recovery_unreadable =
+        recovery.is_some_and(|entry| decode::<RecoveryRecord>(keys::RECOVERY, &entry.value).is_none());
     let rewind_marker = store.get(keys::REWIND).await.context("failed to read the store rewind marker")?;
     let reported_epoch = stored.and_then(|stored| caches.epoch_reported_by_members(stored));
     // After a restore from backup, the embedded store's own epoch exceeds the one stored under the epoch key, which is
@@ -87,7 +87,9 @@ async fn establish_epoch(
     let cause = match stored {
         None => RecoveryCause::Rebuilt,
         Some(stored) if stored < min_epoch => RecoveryCause::Restored,
-        Some(_) if rewind_marker.is_some() || reported_epoch.is_some() => RecoveryCause::Rewound,
+        Some(_) if rewind_marker.is_some() || reported_epoch.is_some() || is_recovery_unreadable => {
+            RecoveryCause::Rewound
+        }
         Some(stored) => return Ok(stored),
     };
     let epoch_unchanged = unchanged(keys::EPOCH.to_owned(), entry.map(|entry| entry.revision));

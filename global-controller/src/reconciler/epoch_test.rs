@@ -79,6 +79,19 @@ async fn rule_41_rewind_evidence_raises_epoch_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_epoch_replaces_an_unreadable_epoch_recovery_or_rewind_record() {
+    for key in [keys::EPOCH, keys::RECOVERY, keys::REWIND] {
+        let (replica, epoch) = (TestReplica::open().await, in_an_hour());
+        replica.put(keys::EPOCH, &epoch).await;
+        replica.put(key, &"damaged").await;
+        assert!(replica.caches.mirror.read().needs_new_epoch(), "{key}");
+        assert_eq!(establish_with(&replica, &hub_with(epoch), replica.fence).await.unwrap(), epoch + 1, "{key}");
+        assert_eq!(replica.caches.mirror.read().count_unreadable(), Ok(0), "{key}");
+        replica.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rule_41_raising_epoch_requires_two_members() {
     let (replica, reported, hub) = (TestReplica::open().await, in_an_hour(), hub_with(1));
     let ahead = |epoch| AheadRecord {

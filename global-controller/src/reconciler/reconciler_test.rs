@@ -24,7 +24,7 @@ fn rollout(generation: i64, image: &str, members: &[String]) -> ClusterScopeRoll
 
 /// Returns a simulated agent's report. Without a previous report the agent runs `v1`. The bad image never becomes
 /// healthy, and the agent reverts it on its own.
-fn report(spec: &crds::RolloutAssignmentSpec, previous: Option<&RolloutAssignmentStatus>) -> Report {
+pub(super) fn report(spec: &crds::RolloutAssignmentSpec, previous: Option<&RolloutAssignmentStatus>) -> Report {
     let running = previous.and_then(|previous| Some(previous.workload.as_ref()?.images.clone()));
     let before = running.unwrap_or_else(|| [("app".to_owned(), "v1".to_owned())].into());
     let (images, outcome) = match spec.intent {

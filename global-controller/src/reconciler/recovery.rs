@@ -42,6 +42,9 @@ impl Driver<'_> {
     }
 
     async fn adopt_run(&mut self, uid: &str) -> Option<StopReason> {
+        if self.caches.unreadable_hold(uid).is_some() {
+            return None;
+        }
         let mut failures = 0;
         while failures < MAX_ATTEMPTS {
             let members = self.checked_member_facts().await;

@@ -5,6 +5,7 @@ use rollout_core::Timestamp;
 use serde_json::json;
 
 use super::*;
+use crate::cache::mirror::build_assignment;
 use crate::common::records::{ReachabilityRecord, RecoveryCause};
 use crate::reconciler::iteration_test::{driver, leader_replica, reconcile_until_idle, unavailable_hub};
 use crate::testing::environment::{caches, commit, with_timeout};
@@ -69,7 +70,7 @@ async fn rule_42_run_is_adopted_and_held_before_new_rollout_claims_members() {
     let replica = rebuilt_replica().await;
     let rival = checkout(&json!({"metadata": {"name": "rival", "uid": "a"}}));
     replica.set_rollouts(vec![rival, checkout(&json!({"status": status}))]);
-    replica.put(keys::uploaded_assignment("m1", "checkout"), &assignment).await;
+    replica.put(keys::uploaded_assignment("m1", "checkout"), &build_assignment(&assignment)).await;
     assert!(with_timeout(Box::pin(driver(&replica).recover())).await.is_none());
     let mirror = replica.caches.mirror.read().clone();
     assert_eq!(mirror.recovery, Some(RecoveryRecord { open: false, ..OPEN }));

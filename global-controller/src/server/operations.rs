@@ -66,7 +66,7 @@ pub(crate) fn router(context: &Context, secrets: Secrets, metrics_auth: Option<A
         main_runtime: Handle::current(),
     };
     let protected_routes = Router::new()
-        .route("/metrics", get(get_metrics).with_state(Arc::clone(metrics)))
+        .route("/metrics", get(refresh_and_get_metrics).with_state((Arc::clone(metrics), readiness.clone())))
         .route("/debug/consistency", get(check_consistency).with_state(checker));
     Router::new()
         .route("/healthz", get(|| async { "ok" }))
@@ -94,6 +94,9 @@ fn with_metrics_auth(routes: Router, metrics_auth: Option<Arc<MetricsAuth>>) -> 
 
 /// Reports readiness. A replica is ready once the store has a leader, the replica is a Raft voter (embedded store
 /// only), the store mirror and hub cache have synced, and its clock is not skewed.
+///
+/// Unreadable records and a full disk leave it ready. They can affect all replicas at once, and the agents, the dashboard
+/// and `check` would then reach none.
 async fn readyz(State(Readiness { store, hub, mirror, clock_skewed }): State<Readiness>) -> Response {
     if let Err(newer) = mirror.read().check_format() {
         return (StatusCode::SERVICE_UNAVAILABLE, newer.to_string()).into_response();
@@ -123,6 +126,14 @@ async fn readyz(State(Readiness { store, hub, mirror, clock_skewed }): State<Rea
         return "ok".into_response();
     }
     (StatusCode::SERVICE_UNAVAILABLE, problems.join("; ")).into_response()
+}
+
+async fn refresh_and_get_metrics(State((metrics, replica)): State<(Arc<Metrics>, Readiness)>) -> Response {
+    let unreadable = replica.mirror.read().count_unreadable();
+    metrics.store.unreadable_records.set(unreadable.map_or(0, |count| i64::try_from(count).unwrap_or(i64::MAX)));
+    metrics.store.format_unsupported.set(unreadable.is_err().into());
+    metrics.store.unwritable.set(replica.store.write_error().is_some().into());
+    get_metrics(State(metrics)).await
 }
 
 async fn get_metrics(State(metrics): State<Arc<Metrics>>) -> Response {

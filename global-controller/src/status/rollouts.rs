@@ -42,7 +42,7 @@ pub(super) async fn publish(
         }
     }
     let before = object.status.clone().unwrap_or_default();
-    if is_ahead_of_store(caches, uid, &before, member_facts) {
+    if caches.unreadable_hold(uid).is_none() && is_ahead_of_store(caches, uid, &before, member_facts) {
         // Recovery adopts the run from this status, so do not overwrite it.
         let mut after = ClusterScopeRolloutStatus { waiting_on: Some(waiting_for_recovery()), ..before.clone() };
         after.clear_available_actions();

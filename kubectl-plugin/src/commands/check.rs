@@ -70,12 +70,16 @@ async fn check_installation(hub: &HubClient, connection: &Connection, options: &
     }];
     let health = controller.as_ref().ok().map(|(_, health)| health);
     match &controller {
-        Ok((_, health)) => findings.extend(findings::judge_controller(health, Timestamp::now())),
+        Ok((_, health)) => {
+            findings.extend(findings::judge_records(health));
+            findings.extend(findings::judge_controller(health, Timestamp::now()));
+        }
         Err(error) => findings.push(not_checked("store, versions, certificates and sources", error)),
     }
     // Only a leader updates the status of members, and a replica is ready only while there is a leader.
     let has_ready_replica = matches!(replicas, Ok((_, Some((1.., _)))));
-    let is_status_current = health.map_or(has_ready_replica, |health| health.store_error.is_none());
+    let is_status_current =
+        health.map_or(has_ready_replica, |health| health.store_error.is_none() && health.newer_format.is_none());
     match members {
         Ok(members) if is_status_current => {
             findings.extend(findings::judge_members(&members, health, Timestamp::now()));

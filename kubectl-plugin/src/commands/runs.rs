@@ -130,6 +130,9 @@ fn format_gaps(gaps: &HistoryGaps, now: Timestamp) -> String {
         // Writing to a `String` cannot fail.
         let _ = writeln!(text, "History older than {age} was deleted because {}", gaps.deletion_reason);
     }
+    if gaps.unreadable_records > 0 {
+        let _ = writeln!(text, "History is incomplete: {} records cannot be read", gaps.unreadable_records);
+    }
     if gaps.missing_files > 0 {
         let _ =
             writeln!(text, "History may be incomplete: the controller is still fetching {} files", gaps.missing_files);

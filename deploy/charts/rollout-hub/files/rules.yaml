@@ -35,6 +35,28 @@ groups:
     annotations:
       summary: "The ClusterRollout controller has no leader"
       description: "Rollouts do not progress, and only agents can roll back. A majority of replicas must be able to reach each other. Check the pods and logs of StatefulSet global-controller."
+  - alert: ClusterRolloutStoreUnwritable
+    expr: max by (pod, instance) (clusterrollout_controller_store_unwritable) == 1
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "Controller {{ or $labels.pod $labels.instance }} cannot write to the store"
+      description: "Rollouts and rollbacks stop unless a majority of replicas can write. For the cause, run: kubectl clusterrollout check. See 'When a replica cannot write' in docs/operations/store.md."
+  - alert: ClusterRolloutRecordsUnreadable
+    expr: max(clusterrollout_controller_store_unreadable_records) > 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "The ClusterRollout controller cannot read {{ $value }} of its records"
+      description: "A rollout that waits with RecordsUnreadable neither advances nor rolls back. See 'Recovering from unreadable records' in docs/operations/disaster-recovery.md."
+  # A rolling upgrade replaces such a replica within minutes.
+  - alert: ClusterRolloutStoreFormatUnsupported
+    expr: max by (pod, instance) (clusterrollout_controller_store_format_unsupported) == 1
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: "The store has a newer format than controller {{ or $labels.pod $labels.instance }} can read"
+      description: "This replica makes no decisions and serves no agents. See 'Recovering from a newer format' in docs/operations/disaster-recovery.md."
   # Uses the recent peak and has no `for` clause, because one short peak is enough for an OOM kill.
   - alert: ClusterRolloutMemoryHigh
     expr: |

@@ -195,3 +195,24 @@ tests:
       exp_annotations:
         summary: Measurements from source slow are up to 1m 5s late
         description: "Pauses last longer, and bad releases are rolled back later. Check the latency and the capacity of the source. See 'Responding to an analysis backlog' in docs/operations/monitoring.md."
+
+- name: a store that cannot be written, has unreadable records, or has a newer format
+  interval: 1m
+  input_series:
+  - {series: 'clusterrollout_controller_leading', values: '1x30'}
+  - {series: 'clusterrollout_controller_store_unwritable{pod="c1"}', values: '1x30'}
+  - {series: 'clusterrollout_controller_store_unwritable{pod="c2"}', values: '0x30'}
+  - {series: 'clusterrollout_controller_store_unreadable_records{pod="c1"}', values: '2x30'}
+  - {series: 'clusterrollout_controller_store_unreadable_records{pod="c2"}', values: '2x30'}
+  - {series: 'clusterrollout_controller_store_format_unsupported{pod="c2"}', values: '0x30'}
+  - {series: 'clusterrollout_controller_store_format_unsupported{pod="c3"}', values: '1x30'}
+  promql_expr_test:
+  - expr: 'ALERTS{alertstate="firing"}'
+    eval_time: 15m
+    exp_samples:
+    - labels: 'ALERTS{alertname="ClusterRolloutStoreUnwritable", alertstate="firing", pod="c1", severity="critical"}'
+      value: 1
+    - labels: 'ALERTS{alertname="ClusterRolloutRecordsUnreadable", alertstate="firing", severity="critical"}'
+      value: 1
+    - labels: 'ALERTS{alertname="ClusterRolloutStoreFormatUnsupported", alertstate="firing", pod="c3", severity="warning"}'
+      value: 1

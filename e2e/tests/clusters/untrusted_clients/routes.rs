@@ -74,6 +74,7 @@ fn agent_routes() -> Vec<Route<4>> {
         ),
         // Each member receives only its own assignments.
         post("/v1/assignments", json!({}), [200, 200, 403, 403]),
+        post("/v1/discard", "retained/", [403, 403, 200, 403]),
         get("/v1/time", [403, 403, 200, 403]),
         post("/raft/hello", json!({}), [403, 403, AUTHORIZED, 403]),
         post("/raft/stream", json!({}), [403, 403, AUTHORIZED, 403]),

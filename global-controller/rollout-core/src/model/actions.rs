@@ -98,7 +98,7 @@ impl ActionLog {
     }
 
     /// Appends an outcome. Clears the messages of published entries and evicts the oldest of them if the log is full.
-    pub(crate) fn push(&mut self, action: HandledAction, unpublished: &[ActionInfo]) {
+    pub fn push(&mut self, action: HandledAction, unpublished: &[ActionInfo]) {
         let unpublished: BTreeSet<&str> = unpublished.iter().map(|action| action.uid.as_str()).collect();
         for entry in self.0.iter_mut().filter(|entry| !unpublished.contains(entry.uid.as_str())) {
             entry.message.clear();

@@ -106,6 +106,9 @@ pub struct Header {
     /// The time at which unfinished runs were recovered after a store loss, until an operator releases the hold (rule 42).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rebuilt_at: Option<Timestamp>,
+    /// The time from which actions count, after unreadable records were discarded. Set until the runs are adopted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebuild_requested_at: Option<Timestamp>,
     /// The spec that the last decision was based on. An older spec on the hub means that the hub was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<SeenSpec>,

@@ -98,9 +98,10 @@ impl Checkpoint {
         serde_json::to_string(&checkpoint).unwrap_or_default()
     }
 
-    /// Reads the checkpoint of a status. An unreadable one is empty, so that no run counts as finished.
+    /// Reads the checkpoint of a status. An unreadable or newer one is empty, so that no run counts as finished.
     pub fn decode(status: &ClusterScopeRolloutStatus) -> Self {
-        serde_json::from_str(&status.checkpoint).unwrap_or_default()
+        let checkpoint = serde_json::from_str::<Self>(&status.checkpoint).ok();
+        checkpoint.filter(|checkpoint| checkpoint.format <= RECORD_FORMAT).unwrap_or_default()
     }
 }
 

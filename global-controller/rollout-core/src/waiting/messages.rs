@@ -27,7 +27,7 @@ impl WaitingOn {
 
     /// Returns a lowercase fragment that describes the run's problem for later readers, or `None` if the run is only
     /// waiting.
-    pub(crate) fn describe_problem(&self) -> Option<String> {
+    pub fn describe_problem(&self) -> Option<String> {
         let (members, problem) = match self {
             Self::Rejected { members } => (members, "had rejected the change"),
             Self::WorkloadMissing { members, .. } => (members, "lacked the workload"),
@@ -43,6 +43,9 @@ impl WaitingOn {
             | Self::GateHold { text, .. }
             | Self::CheckInconclusive { text } => {
                 return Some(text.clone());
+            }
+            Self::RecordsUnreadable { record, error, others } => {
+                return Some(format_unreadable(record, error, *others));
             }
             Self::Delayed { members, delay, .. } => {
                 return Some(format!("cluster {} {}", members.first.first()?, delay.text));
@@ -154,6 +157,12 @@ impl WaitingOn {
                 "Hub restored from an older backup: {evidence}. All rollouts are on hold and no assignments are withdrawn, but aborts and rollbacks still work."
             ),
             Self::RolloutMissing { until } => format_rollout_missing(*until, rollout),
+            Self::RecordsUnreadable { record, error, others } => {
+                format!(
+                    "The rollout neither advances nor rolls back, because {}.",
+                    format_unreadable(record, error, *others)
+                )
+            }
             Self::StoreRebuilt { run, unknown } => format_store_rebuilt(run.as_ref(), unknown),
             Self::NoPayload => "Nothing to roll out.".to_owned(),
             Self::TargetMissing { names } => format!("MemberCluster not found for {}.", names.format_clusters()),
@@ -511,6 +520,11 @@ fn format_rollout_missing(until: Timestamp, rollout: &RolloutName) -> String {
 }
 
 /// Returns the message for a run that was recovered after the store was lost or rewound.
+fn format_unreadable(record: &str, error: &str, others: usize) -> String {
+    let others = if others == 0 { String::new() } else { format!(" and {others} more") };
+    format!("the controller cannot read record {record}{others}: {}", format::truncate_middle(error, 200))
+}
+
 fn format_store_rebuilt(run: Option<&(RunNumber, Revision)>, unknown: &ShortList<MemberName>) -> String {
     let recovered = run.map_or_else(
         || "the run".to_owned(),

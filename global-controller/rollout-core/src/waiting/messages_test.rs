@@ -135,6 +135,7 @@ examples! {
     Invalid { problems: vec![problem(scope)] } for scope in SCOPES;
     HubRestored { evidence: EVIDENCE.into() };
     RolloutMissing { until: NOW };
+    RecordsUnreadable { record: format!("assignments/{CLUSTER}/{ROLLOUT}"), error: EVIDENCE.into(), others: 200 };
     StoreRebuilt { run: None, unknown: names() };
     NoPayload {};
     TargetMissing { names: names() };

@@ -127,6 +127,9 @@ impl Steps<'_> {
                 )
             }
             WaitingOn::RolloutMissing { .. } => self.advise("To end the hold earlier, create the rollout again"),
+            WaitingOn::RecordsUnreadable { .. } => self
+                .rollout_action("To rebuild the records", "kubectl clusterrollout resume NAME --reason REASON")
+                .advise("If the controller was downgraded, run the newer release instead"),
             WaitingOn::StoreRebuilt { .. } => self
                 .rollout_action("To resume", "kubectl clusterrollout resume NAME --reason REASON")
                 .run_action("To restart the stage", Retry)

@@ -7,14 +7,19 @@ use rollout_core::RECORD_FORMAT;
 use super::parse;
 use crate::common::keys;
 
-/// The reason why this program must leave a store or a backup unchanged.
+/// The reason why this release must leave a store or a backup unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the records have format {0}, but this release reads only formats up to {RECORD_FORMAT}. Run the release that wrote them, or restore a backup from before the upgrade"
-)]
+#[error("{}. Run the release that wrote it, or restore a backup from before the upgrade", self.evidence())]
 pub(crate) struct NewerFormat(pub u32);
 
-/// Checks that this program can read a format.
+impl NewerFormat {
+    /// Names both formats.
+    pub fn evidence(self) -> String {
+        format!("the data has format {}, but this release reads only formats up to {RECORD_FORMAT}", self.0)
+    }
+}
+
+/// Checks that this release can read a format.
 pub(crate) fn check(format: u32) -> Result<(), NewerFormat> {
     if format > RECORD_FORMAT { Err(NewerFormat(format)) } else { Ok(()) }
 }

@@ -12,7 +12,8 @@ use crate::cache::{Caches, Snapshot};
 pub(super) fn lint_all(caches: &Caches) -> (usize, BTreeSet<Violation>) {
     let members = caches.member_facts();
     let uids = caches.rollout_uids();
-    let violations = uids.iter().flat_map(|uid| lint_rollout(caches, uid, &members)).collect();
+    let readable = uids.iter().filter(|uid| caches.unreadable_hold(uid).is_none());
+    let violations = readable.flat_map(|uid| lint_rollout(caches, uid, &members)).collect();
     (uids.len(), violations)
 }
 

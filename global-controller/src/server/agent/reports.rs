@@ -271,8 +271,11 @@ fn mirrored_report(mirror: &SharedMirror, report: &Report) -> Option<StoredRepor
 
 async fn stored_report(store: &Store, key: &str) -> Result<Option<StoredReport>, ApiError> {
     let stored = Box::pin(store.get(key)).await?;
-    Ok(stored
-        .and_then(|stored| Some(StoredReport::new(&decode::<Report>(key, &stored.value)?.status, stored.revision))))
+    // Any report replaces an unreadable one.
+    Ok(stored.map(|stored| {
+        let status = decode::<Report>(key, &stored.value).map(|report| report.status);
+        StoredReport::new(&status.unwrap_or_default(), stored.revision)
+    }))
 }
 
 /// The position of a report among those for the same member and rollout.

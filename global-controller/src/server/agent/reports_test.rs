@@ -52,6 +52,17 @@ async fn lagging_replica_keeps_the_newest_report() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn report_replaces_an_unreadable_one() {
+    let damaged = put(keys::report("m1", "r"), &"damaged").unwrap();
+    let replica = TestReplica::with_records(vec![assignment("m1"), damaged]).await;
+    assert_eq!(replica.caches.mirror.read().count_unreadable(), Ok(1));
+    assert_eq!(send(&replica, &report("m1", 1)).await, 204);
+    replica.catch_up().await;
+    assert_eq!((sequence(&replica, "m1").await, replica.caches.mirror.read().count_unreadable()), (Some(1), Ok(0)));
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn newest_of_concurrent_reports_wins() {
     let replica = TestReplica::with_records(vec![assignment("m1")]).await;
     let reports = [2, 4, 1, 3].map(|sequence| report("m1", sequence));

@@ -54,6 +54,10 @@ pub(crate) async fn store_upload(ingest: &IngestState, upload: Upload) -> Result
         let RolloutAssignment { spec, status, .. } = assignment;
         let owner = spec.member.clone();
         let name = spec.rollout.name.clone();
+        // The rebuild of one rollout asks the agent again, which must not affect its other rollouts.
+        if mirror.read().assignment(&owner, &name).is_some_and(|stored| stored.fence.epoch >= epoch) {
+            continue;
+        }
         let assignment = RolloutAssignment { status, ..crds::RolloutAssignment::new(&name, spec) };
         check_run_number(hub, &assignment)?;
         ingest.check_rate_limit(&member, WriteKind::Report)?;

@@ -65,6 +65,15 @@ async fn rule_42_upload_completes_with_its_last_part_and_once_per_epoch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn upload_does_not_replace_an_assignment_of_the_current_epoch() {
+    let replica = TestReplica::with_records(start_recovery_operations(EPOCH)).await;
+    replica.put(keys::assignment("m1", "r"), &assignment_spec("m1", "r", "u")).await;
+    assert_eq!(upload(&replica, "m1", &[member_assignment("m1")], true).await, 204);
+    assert_eq!(stored_upload(&replica, "m1").await, None);
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn uploads_are_ignored_outside_of_recovery() {
     let replica = TestReplica::with_records(Vec::new()).await;
     let before = replica.key_revisions().await;

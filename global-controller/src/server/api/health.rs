@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 use super::plan::authorize_source;
 use crate::analysis::{PLAN_TENANT, QueryOutput, Sources};
 use crate::cache::Caches;
+use crate::common::records::format::NewerFormat;
 use crate::common::{clock, keys};
 use crate::context::Context;
 use crate::server::ErrorResponse;
@@ -28,6 +29,8 @@ use crate::server::guard::is_local;
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of all queries to one source.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum number of unreadable keys that are listed.
+const MAX_KEYS: usize = 5;
 /// Maximum number of label values that name no member, and maximum length of each.
 const MAX_OTHER_VALUES: usize = 100;
 const MAX_VALUE_CHARS: usize = 80;
@@ -60,7 +63,8 @@ pub(super) fn routes(context: &Context, identity: &Arc<Identity>) -> Router {
 
 async fn get_health(State(inspector): State<Inspector>) -> Json<ControllerHealth> {
     let Inspector { replica_id, caches, store, identity, .. } = inspector;
-    let store_error = match timeout(STORE_TIMEOUT, store.get(keys::EPOCH)).await {
+    let (read, unwritable) = tokio::join!(timeout(STORE_TIMEOUT, store.get(keys::EPOCH)), store.unwritable_replicas());
+    let store_error = match read {
         Ok(result) => result.err().map(|error| error.to_string()),
         Err(_) => Some(format!("a read timed out after {}s", STORE_TIMEOUT.as_secs())),
     };
@@ -74,11 +78,17 @@ async fn get_health(State(inspector): State<Inspector>) -> Json<ControllerHealth
         let namespaces = caches.mirror.read().member(name)?.info.as_ref()?.privileged_namespaces.clone();
         (!namespaces.is_empty()).then(|| (name.to_string(), namespaces))
     };
+    let unreadable = caches.mirror.read().count_unreadable();
+    let unreadable_keys = caches.mirror.read().unreadable.iter().take(MAX_KEYS).map(|(key, _)| key.clone()).collect();
     Json(ControllerHealth {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         replica: replica_id,
         leader,
         store_error,
+        newer_format: unreadable.err().map(NewerFormat::evidence),
+        unreadable_records: unreadable.unwrap_or(0),
+        unreadable_keys,
+        unwritable_replicas: unwritable.into_iter().map(|replica| (replica.id, replica.reason)).collect(),
         measured_from: caches.settings.get().gates.from,
         certificate: credentials.as_ref().map(|own| {
             let (not_before, not_after) = own.validity_seconds();

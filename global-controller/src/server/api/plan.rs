@@ -380,6 +380,9 @@ fn preview_rollout(
             format!("policies: {}: must be at most {MAX_POLICIES}; submit only the changed ones", policies.len());
         return Err((StatusCode::UNPROCESSABLE_ENTITY, message));
     }
+    if let Some(hold) = caches.unreadable_hold(&uid) {
+        return Err((StatusCode::CONFLICT, format!("the rollout is on hold ({}); see its status", hold.reason())));
+    }
     let mut snapshot = caches.snapshot_with(&uid, Some(&object), &members);
     snapshot.inputs.hub.policies = preview_policies(caches, &policies)
         .map_err(|message| (StatusCode::UNPROCESSABLE_ENTITY, message))?

@@ -189,10 +189,11 @@ function podEvidence(
 }
 
 // Explains which parts of the history are missing from a response. Returns an empty string if none are.
-export function describeGaps({ missingFiles, deletedUntil, deletionReason }) {
+export function describeGaps({ missingFiles, unreadableRecords, deletedUntil, deletionReason }) {
   const parts = [];
   if (missingFiles)
     parts.push(`The history may be incomplete: this replica is still fetching ${plural(missingFiles, "file")}.`);
+  if (unreadableRecords) parts.push(`${plural(unreadableRecords, "record")} of the history cannot be read.`);
   if (deletedUntil)
     parts.push(`History before ${absoluteTime(Date.parse(deletedUntil))} was deleted because ${deletionReason}.`);
   return parts.join(" ");

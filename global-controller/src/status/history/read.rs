@@ -88,15 +88,17 @@ pub(crate) async fn list_runs(
         JournalPager { before: before.and_then(parse_cursor), ..JournalPager::new(store, RUNS_PARTITION, PAGE_SIZE) };
     'pages: for _ in 0..MAX_SCANNED / PAGE_SIZE {
         let Some(page) = pager.next().await? else { break };
-        list.gaps = history_gaps(&page);
+        list.gaps = history_gaps(&page, list.gaps.unreadable_records);
         for record in &page.records {
             if list.runs.len() >= limit {
                 break 'pages;
             }
             let included = include(record.name.split('_').next().unwrap_or_default());
             if included {
+                let runs = decode::<Vec<RunRecord>>(&record.name, &record.value);
+                list.gaps.unreadable_records += usize::from(runs.is_none());
                 // Within one decision, the later run comes first.
-                for entry in decode::<Vec<RunRecord>>(&record.name, &record.value).into_iter().flatten().rev() {
+                for entry in runs.into_iter().flatten().rev() {
                     let id = format!("{}.{}", entry.uid, entry.run.run);
                     if entry.run.outcome.is_none() {
                         tombstones.insert(id);
@@ -183,9 +185,10 @@ pub(crate) async fn run_details(
         live_record => find_run(store, uid, number).await?.or(live_record),
     };
     let Some(record) = record else { return Ok(None) };
-    let (decisions, gaps) = read_decisions(store, uid, number).await?;
+    let (decisions, mut gaps) = read_decisions(store, uid, number).await?;
+    let rounds = read_rounds(store, uid, number, &mut gaps).await?;
     let trace_id = crds::trace_id(uid, number);
-    Ok(Some(RunDetails { record, trace_id, decisions, rounds: read_rounds(store, uid, number).await?, gaps }))
+    Ok(Some(RunDetails { record, trace_id, decisions, rounds, gaps }))
 }
 
 /// Finds the latest journal record of a run.
@@ -294,9 +297,11 @@ async fn read_decisions(store: &Store, uid: &str, run: i64) -> Result<(Vec<Decis
         let partition = JournalPartition { retention: Retention::Long, name: &partition };
         let page = store.journal(partition, None, MAX_DECISIONS).await?;
         for record in &page.records {
-            add(decode(&record.name, &record.value));
+            let decision = decode(&record.name, &record.value);
+            gaps.unreadable_records += usize::from(decision.is_none());
+            add(decision);
         }
-        gaps = history_gaps(&page);
+        gaps = history_gaps(&page, gaps.unreadable_records);
     }
     let surplus = decisions.len().saturating_sub(MAX_DECISIONS);
     Ok((decisions.into_values().skip(surplus).collect(), gaps))
@@ -304,7 +309,12 @@ async fn read_decisions(store: &Store, uid: &str, run: i64) -> Result<(Vec<Decis
 
 /// Returns the rounds of a run: all of them while they are retained, otherwise one per minute. Long runs are
 /// downsampled, and their older rounds have the values of only the worst members.
-async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<MeasurementRound>, ReadError> {
+async fn read_rounds(
+    store: &Store,
+    uid: &str,
+    run: i64,
+    gaps: &mut HistoryGaps,
+) -> Result<Vec<MeasurementRound>, ReadError> {
     let partition = rounds_partition(uid, run);
     let mut rounds: BTreeMap<(String, i64), MeasurementRound> = BTreeMap::new();
     for retention in [Retention::Short, Retention::Long] {
@@ -314,7 +324,10 @@ async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Measureme
             && let Some(page) = pager.next().await?
         {
             for record in &page.records {
-                let Some(mut round) = decode::<MeasurementRound>(&record.name, &record.value) else { continue };
+                let Some(mut round) = decode::<MeasurementRound>(&record.name, &record.value) else {
+                    gaps.unreadable_records += 1;
+                    continue;
+                };
                 count += 1;
                 if count > MAX_ROUNDS.1 {
                     for measured in round.metrics.values_mut() {
@@ -347,7 +360,7 @@ async fn read_rounds(store: &Store, uid: &str, run: i64) -> Result<Vec<Measureme
     Ok(sampled)
 }
 
-fn history_gaps(page: &JournalPage) -> HistoryGaps {
+fn history_gaps(page: &JournalPage, unreadable_records: usize) -> HistoryGaps {
     let describe = |limit| match limit {
         ExceededLimit::Age => "it was older than store.history.days",
         ExceededLimit::Bytes => "the history exceeded store.history.maxMebibytes",
@@ -356,5 +369,6 @@ fn history_gaps(page: &JournalPage) -> HistoryGaps {
         deleted_until: page.truncation.and_then(|end| Some(time_from_millis(i64::try_from(end.until_millis).ok()?))),
         deletion_reason: page.truncation.map(|end| describe(end.reason).to_owned()).unwrap_or_default(),
         missing_files: page.missing_files,
+        unreadable_records,
     }
 }

@@ -16,6 +16,7 @@ use crate::time::format_age;
 const MIN_KUBERNETES: (u32, u32) = (1, 30);
 /// The remaining lifetime of a CA below which it gets a warning.
 const CA_WARNING_SECONDS: u64 = 14 * 86_400;
+const RECOVERY_PAGE: &str = "See docs/operations/disaster-recovery.md.";
 const CERTIFICATES_PAGE: &str = "See docs/operations/certificates.md.";
 
 /// The result of one check.
@@ -141,6 +142,33 @@ pub(super) fn judge_controller(health: &ControllerHealth, now: Timestamp) -> [Fi
         ca.of("certificates", format!("the CA {}", format_expiry(ca_not_after, now)))
             .with_fix(format!("The built-in CAs rotate automatically. Renew any other CA at its issuer. {CERTIFICATES_PAGE}")),
     ]
+}
+
+/// Judges whether the records can be read, and whether every replica can write.
+pub(super) fn judge_records(health: &ControllerHealth) -> Vec<Finding> {
+    let ControllerHealth { replica, leader, newer_format, unreadable_records, unreadable_keys, .. } = health;
+    let mut findings = Vec::new();
+    if let Some(evidence) = newer_format {
+        let finding = Verdict::Failed.of("records", format!("{replica} leaves the store unchanged: {evidence}"));
+        findings.push(finding.with_fix(format!(
+            "Run the release that wrote it, or restore a backup from before the upgrade. {RECOVERY_PAGE}"
+        )));
+    } else if *unreadable_records > 0 {
+        let message = format!("{unreadable_records} cannot be read, such as {}", unreadable_keys.join(", "));
+        findings.push(Verdict::Failed.of("records", message).with_fix(format!(
+            "Resume each rollout that waits with RecordsUnreadable, and remove any other record with the controller's command \"store discard\". {RECOVERY_PAGE}"
+        )));
+    } else if health.store_error.is_none() {
+        findings.push(Verdict::Passed.of("records", "all are readable"));
+    }
+    for (id, reason) in &health.unwritable_replicas {
+        let role = if leader.as_ref() == Some(id) { ", the leader," } else { "" };
+        let finding = Verdict::Failed.of("store", format!("{id}{role} cannot write: {reason}"));
+        findings.push(
+            finding.with_fix("Free or add space. See \"When a replica cannot write\" in docs/operations/store.md."),
+        );
+    }
+    findings
 }
 
 fn remaining_seconds(not_after: u64, now: Timestamp) -> u64 {
@@ -385,6 +413,17 @@ mod tests {
             let (_, agent) = judge_member_certificate("m", certificate, day(today));
             assert_eq!((own.verdict, agent.verdict, issuer.verdict), (leaf, leaf, ca), "day {today}");
         }
+    }
+
+    #[test]
+    fn store_fails_if_it_is_unreadable_newer_or_unwritable() {
+        let verdicts = |health| judge_records(&health).iter().map(|finding| finding.verdict).collect::<Vec<_>>();
+        let healthy = ControllerHealth::default;
+        assert_eq!(verdicts(healthy()), [Verdict::Passed]);
+        assert_eq!(verdicts(ControllerHealth { unreadable_records: 1, ..healthy() }), [Verdict::Failed]);
+        assert_eq!(verdicts(ControllerHealth { newer_format: Some("4".into()), ..healthy() }), [Verdict::Failed]);
+        let unwritable_replicas = [("c".to_owned(), "full".to_owned())].into();
+        assert_eq!(verdicts(ControllerHealth { unwritable_replicas, ..healthy() }), [Verdict::Passed, Verdict::Failed]);
     }
 
     #[test]
