@@ -272,7 +272,6 @@ async fn rollback_waits_for_an_exposed_pod_that_may_not_restart(playground: &Pla
     let status = wait_for_run(playground, name, 2, Phase::Succeeded).await;
     let states: Vec<&str> = status.clusters.iter().map(|cluster| cluster.state.as_str()).collect();
     assert_eq!(states, ["ConfigUntested"; 2]);
-    assert_contains_all(&status.unmeasured.concat(), &["ConfigMap shop/config-evicted"]);
     let west = snapshot(playground, WEST, name).await;
     pods.delete(&pods.list().await.unwrap()[0]).await.unwrap();
     let is_exposed = |pod: &PodView| running_color(pod) == Some("blue");

@@ -233,18 +233,28 @@ fn steps_without_pauses_are_measured() {
 
 #[test]
 #[ignore = "make test-long"]
-fn rule_84_unread_config_change_is_not_measured_but_held() {
+fn rule_84_unread_config_change_is_reported_in_a_takeover_and_held_afterward() {
     LONG.run(async |playground| {
         let app = App { playground, name: "recreated" };
         let mut deployment = app.deployment("v2");
         deployment["spec"]["strategy"] = json!({"type": "Recreate"});
-        deployment["spec"]["template"]["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": app.name}}]);
-        let rollout = |host: &str| {
-            let config = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "shop", "name": app.name}, "data": {"HOST": host}});
-            app.rollout_of_manifests(&[config, deployment.clone()], ONE_PAUSE).to_string()
+        deployment["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
+            json!([{"configMapRef": {"name": app.name}}]);
+        let objects = |host: &str| {
+            let metadata = json!({"namespace": "shop", "name": app.name});
+            let config = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"HOST": host}});
+            [config, deployment.clone()]
         };
+        let rollout = |host: &str| {
+            let mut rollout = app.rollout_of_manifests(&objects(host), ONE_PAUSE);
+            rollout["spec"]["forceConflicts"] = json!(true);
+            rollout.to_string()
+        };
+        app.create(&objects("first")).await;
+        app.wait_for_baseline().await;
         apply(playground, &rollout("old")).await;
-        assert!(!app.assert_succeeds(&[]).await.not_measured);
+        app.assert_succeeds(&["ConfigMap shop/recreated is untested"]).await;
+
         apply(playground, &rollout("new")).await;
         wait_for_reason(playground, app.name, "Rejected").await;
         for member in MEMBERS {
