@@ -7,10 +7,10 @@ use std::process::Command;
 
 use crds::{Phase, Verdict};
 use e2e::harness::TestDir;
-use e2e::playground::{Options, Playground};
+use e2e::playground::{ALL_MEMBERS, Options, Playground};
 
 use crate::common::{
-    EAST, HIGH_TRAFFIC, V1, apply, controllers, copy_dir, members_with, rollout, start_fleet, stop_fleet,
+    EAST, HIGH_TRAFFIC, V1, apply, controllers, copy_dir, eventually, members_with, rollout, start_fleet, stop_fleet,
     wait_for_phase, wait_for_status,
 };
 
@@ -74,12 +74,25 @@ async fn release(playground: &Playground, tag: &str) {
     wait_for_status(playground, "checkout", "to be observed", |_| true).await;
 }
 
+/// Waits until the metric of `controller` and `check` agree on whether it can write.
+async fn wait_until_reported(playground: &Playground, controller: &str, is_unwritable: bool) {
+    let sample = format!("clusterrollout_controller_store_unwritable {}", u8::from(is_unwritable));
+    eventually(&format!("{controller} to report {sample}"), || async {
+        let has_sample = playground.metrics(controller).await?.lines().any(|line| line == sample);
+        let check = playground.plugin().run(&["check"]).await?;
+        let is_named = check.stdout.contains(&format!("{controller} cannot write"));
+        let agrees = is_named == is_unwritable && check.success != is_unwritable;
+        Ok(if has_sample && agrees { Ok(()) } else { Err(format!("metric matches: {has_sample}; {check:?}")) })
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make test-long"]
 async fn follower_rolls_back_a_bad_release_while_the_leaders_volume_is_full() {
     let dir = TestDir::new("full-disk").unwrap();
     let fleet = start_fleet(Options::new(dir.path().join("playground"), 1, 3).named(&[EAST]).with_prometheus()).await;
-    fleet.set_traffic_rule("*", HIGH_TRAFFIC).unwrap();
+    fleet.set_traffic_rule(ALL_MEMBERS, HIGH_TRAFFIC).unwrap();
     let ids = controllers::ids(&fleet);
     controllers::stop_all(&fleet).await;
     let volumes: Vec<_> = ids.iter().map(|id| Volume::prepare(&fleet, id, dir.path())).collect();
@@ -99,7 +112,9 @@ async fn follower_rolls_back_a_bad_release_while_the_leaders_volume_is_full() {
     assert_eq!(status.gate.unwrap().verdict, Some(Verdict::Fail));
     assert_eq!(members_with(&fleet, V1).await, [EAST]);
     assert_ne!(controllers::leader(&fleet).await, full);
+    wait_until_reported(&fleet, &full, true).await;
 
     volume.free();
+    wait_until_reported(&fleet, &full, false).await;
     stop_fleet(fleet).await;
 }
