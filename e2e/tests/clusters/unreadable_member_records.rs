@@ -101,15 +101,15 @@ fn unreadable_canary_assignment_or_fences_hold_the_next_image() {
         wait_until_blocked(playground, &["RolloutAssignment checkout", NEWER]).await;
         assert_eq!(read_assignment().await, before);
 
-        let original = read_data(playground, "rollout-system", crds::FENCES_CONFIG_MAP).await;
-        for (change, reason) in [(json!({"fences.json": "["}), "it is damaged"), (json!({"format": "99"}), NEWER)] {
-            patch_record(playground, crds::FENCES_CONFIG_MAP, &change).await;
-            kubectl_on(playground, EAST, &["annotate", "roas", "checkout", "rollout.example.com/format-"]).await;
-            restart_agent(playground).await;
-            wait_until_blocked(playground, &[crds::FENCES_CONFIG_MAP, reason]).await;
-            assert_eq!(members_with(playground, V2).await, [EAST]);
-        }
-        patch_record(playground, crds::FENCES_CONFIG_MAP, &original).await;
+        patch_record(playground, crds::FENCES_CONFIG_MAP, &json!({"format": "99"})).await;
+        kubectl_on(playground, EAST, &["annotate", "roas", "checkout", "rollout.example.com/format-"]).await;
+        restart_agent(playground).await;
+        wait_until_blocked(playground, &[crds::FENCES_CONFIG_MAP, NEWER]).await;
+        assert_eq!(members_with(playground, V2).await, [EAST]);
+
+        // The hub has all that damaged fences had.
+        patch_record(playground, crds::FENCES_CONFIG_MAP, &json!({"format": "3", "fences.json": "["})).await;
+        restart_agent(playground).await;
         wait_for_image(playground, EAST, V3).await;
     });
 }

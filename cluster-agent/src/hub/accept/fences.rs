@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{AGENT_MANAGER, FENCES_CONFIG_MAP, FENCES_KEY, MEMBER_RECORD_FORMAT, RECORD_FORMAT_KEY, UnreadableRecord};
+use crds::{AGENT_MANAGER, FENCES_CONFIG_MAP, FENCES_KEY, MEMBER_RECORD_FORMAT, RECORD_FORMAT_KEY};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::PostParams;
 use kube::{Api, Client};
@@ -31,12 +31,19 @@ impl FenceStore {
         Self { api: Api::namespaced(client, namespace) }
     }
 
-    /// Reads the marks with a quorum read. Fails if they are damaged or have a newer format.
+    /// Reads the marks with a quorum read. Fails if they have a newer format.
     pub async fn read(&self) -> Result<StoredMarks, Error> {
         // A reconcile reads the marks before each write and does not keep them.
         let read = call("read the fences ConfigMap", self.api.get_opt(FENCES_CONFIG_MAP));
         let object = limits::hold_responses(read).await?;
-        let marks = object.as_ref().map(decode_marks).transpose()?.flatten();
+        object.iter().try_for_each(check_format)?;
+        let text = object.as_ref().and_then(|object| object.data.as_ref()?.get(FENCES_KEY));
+        let marks = text.and_then(|text| {
+            // Corrupt marks are treated as lost, and the hub's full list rebuilds them.
+            limits::parse_embedded(text)
+                .inspect_err(|error| tracing::error!(%error, "fences ConfigMap is corrupt"))
+                .ok()
+        });
         Ok(StoredMarks { marks, object })
     }
 
@@ -59,11 +66,4 @@ impl FenceStore {
                 .map(drop)
         }
     }
-}
-
-fn decode_marks(object: &ConfigMap) -> Result<Option<HighWaterMarks>, Error> {
-    check_format(object)?;
-    let text = object.data.as_ref().and_then(|data| data.get(FENCES_KEY));
-    let marks = text.map(|text| limits::parse_embedded(text)).transpose();
-    marks.map_err(|error| Error::unreadable_config_map(object, UnreadableRecord::damaged(&error)))
 }
