@@ -137,7 +137,7 @@ async fn sample_ingested_between_good_and_total_does_not_fail_the_gate() {
     for (good, verdict) in [("late", Verdict::Pass), ("broken", Verdict::Fail)] {
         let [good, total] =
             [good, "all"].map(|name| metric(name, "{{window}}")["query"].to_string().replace("rate", "increase"));
-        let analysis = format!(r#"{{"successRate": {{"good": {good}, "total": {total}}}}}"#);
+        let analysis = format!(r#"{{"defaultGate": false, "successRate": {{"good": {good}, "total": {total}}}}}"#);
         let replica = replica_with_analysis(1, serde_json::from_str(&analysis).unwrap(), Some(&prometheus)).await;
         run_one_round(&replica, due_measurements(&replica)).await;
         assert_eq!(verdicts(&replica).await, [verdict]);

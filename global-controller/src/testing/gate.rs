@@ -85,7 +85,7 @@ pub(crate) async fn replica_with_open_gate(
     metrics: &[Value],
     source: Option<&FakePrometheus>,
 ) -> TestReplica {
-    replica_with_analysis(members, json!({"metrics": metrics}), source).await
+    replica_with_analysis(members, json!({"defaultGate": false, "metrics": metrics}), source).await
 }
 
 /// Like [`replica_with_open_gate`], with any `spec.analysis`.
