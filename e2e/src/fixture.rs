@@ -34,7 +34,7 @@ impl Fixture {
 
     /// Returns the recorded fixtures, oldest first.
     pub fn all() -> Vec<Self> {
-        (1..).map(Self::of_format).take_while(|fixture| fixture.dir.exists()).collect()
+        (1..u32::MAX).map(Self::of_format).take_while(|fixture| fixture.dir.exists()).collect()
     }
 
     /// Returns the commit whose binaries wrote the fixture.

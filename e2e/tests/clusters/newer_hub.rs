@@ -27,9 +27,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::common::{self, EAST, V2, assert_contains_all, eventually};
 
-/// The path and body of each request that the hub has received.
+/// The path and body of a request.
+type Received = (String, Vec<u8>);
+
+/// The requests that the hub has received.
 #[derive(Clone, Default)]
-struct Requests(Arc<Mutex<Vec<(String, Vec<u8>)>>>);
+struct Requests(Arc<Mutex<Vec<Received>>>);
 
 impl Requests {
     fn list<T: DeserializeOwned>(&self, path: &str) -> Vec<T> {

@@ -30,7 +30,7 @@ fn options(dir: &TestDir, controllers: usize) -> Options {
 fn overwrite(playground: &Playground, key: &str, value: &str) {
     let mut file = playground.fault_file().into_os_string();
     file.push(".put");
-    e2e::disk::write_atomically(file.as_ref(), &json!([key, value]).to_string()).unwrap();
+    e2e::disk::write_atomically(file.as_ref(), json!([key, value]).to_string()).unwrap();
 }
 
 async fn wait_for_gauge(playground: &Playground, controller: &str, name: &str, value: u32) {

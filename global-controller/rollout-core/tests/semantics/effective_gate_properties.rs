@@ -97,7 +97,7 @@ impl Scenario {
         sim.edit(|spec| {
             spec.stages = (form == "stages").then(|| format!("[{stages}]"));
             spec.strategy_ref = (form == "strategy").then(|| "standard".to_owned());
-            spec.steps = random.choose(&STEPS).to_owned();
+            random.choose(&STEPS).clone_into(&mut spec.steps);
             spec.soak_seconds = random.choose(&[None, None, Some(0), Some(90)]);
             spec.analysis = draw_analysis(random);
             spec.max_unreachable = Some("1".to_owned());

@@ -138,7 +138,7 @@ fn rule_26_several_series_hold_unless_the_condition_aggregates_them() {
         sim.stub_preflight("m2", per_pod.clone());
         assert_state(&mut sim, 10, "QueryRejected", 0);
         sim.edit(|spec| {
-            spec.analysis = Some(by_value.replace("value <", "max <").replace("from:", "defaultGate: false, from:"))
+            spec.analysis = Some(by_value.replace("value <", "max <").replace("from:", "defaultGate: false, from:"));
         });
         assert_state(&mut sim, 30, "Pause", 2);
     }

@@ -38,7 +38,7 @@ pub(crate) struct UnreadableRecord {
 /// All unreadable records of the mirror.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct UnreadableRecords {
-    by_key: BTreeMap<String, UnreadableRecord>,
+    records: BTreeMap<String, UnreadableRecord>,
     /// The keys that hold a rollout, by its UID.
     by_uid: BTreeMap<String, BTreeSet<String>>,
     /// The same for keys that have only the rollout's name.
@@ -47,15 +47,15 @@ pub(crate) struct UnreadableRecords {
 
 impl UnreadableRecords {
     pub fn count(&self) -> usize {
-        self.by_key.len()
+        self.records.len()
     }
 
     pub fn get(&self, key: &str) -> Option<&UnreadableRecord> {
-        self.by_key.get(key)
+        self.records.get(key)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&String, &UnreadableRecord)> {
-        self.by_key.iter()
+        self.records.iter()
     }
 
     /// Returns the keys that put a rollout on hold.
@@ -73,9 +73,9 @@ impl UnreadableRecords {
         let is_unreadable = error.is_some();
         if let Some(error) = error {
             tracing::error!(key, error, "unreadable store record");
-            self.by_key.insert(key.to_owned(), UnreadableRecord { revision, error });
+            self.records.insert(key.to_owned(), UnreadableRecord { revision, error });
         } else {
-            self.by_key.remove(key)?;
+            self.records.remove(key)?;
         }
         let (index, owner, notification) = match Key::parse(key)? {
             Key::Header { uid }
