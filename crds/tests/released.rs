@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
@@ -14,6 +14,23 @@ const UPPER_BOUNDS: [&str; 4] = ["maximum", "maxLength", "maxItems", "maxPropert
 const LOWER_BOUNDS: [&str; 4] = ["minimum", "minLength", "minItems", "minProperties"];
 /// Schema keywords that a later release may remove but not change.
 const FIXED_KEYWORDS: [&str; 5] = ["type", "pattern", "format", "x-kubernetes-int-or-string", "x-kubernetes-list-type"];
+/// The differences from the CRDs of format 1 that lose no protection. `compare` is pruned, and the default gate measures
+/// the success rate in its place. The rules accept every object that their predecessors did.
+const ACCEPTED_SINCE_FORMAT_1: [&str; 5] = [
+    ".compare: field was removed",
+    "!has(self.duration) || has(self.good)",
+    "!has(self.maxSlowdown) || !has(self.good) || has(self.duration)",
+    "metric.name in ['success-rate', 'mean-duration']",
+    "has(self.templates) || has(self.successRate) || has(self.metrics) || has(self.alerts)",
+];
+
+/// Returns the directories with the CRDs of a release or of a stored format.
+fn list_earlier_crds() -> Vec<PathBuf> {
+    let list =
+        |dir| Path::new(env!("CARGO_MANIFEST_DIR")).join(dir).read_dir().unwrap().map(|entry| entry.unwrap().path());
+    let of_formats = list("../e2e/fixtures").map(|fixture| fixture.join("crds")).filter(|dir| dir.exists());
+    list("released").chain(of_formats).collect()
+}
 
 /// Returns the schemas of a CRD's served versions, by version.
 fn schemas(crd: &Value) -> BTreeMap<String, Value> {
@@ -79,13 +96,13 @@ fn find_breaking_changes(path: &str, old: &Value, new: &Value, breaking_changes:
 
 #[test]
 fn crds_are_compatible_with_released_versions() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("released");
     let current: BTreeMap<String, Value> = crds::custom_resource_definitions()
         .into_iter()
         .map(|(file, crd)| (file.to_owned(), serde_json::to_value(crd).unwrap()))
         .collect();
     let (mut breaking_changes, mut compared_schemas) = (Vec::new(), 0);
-    for release in std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()) {
+    for release in list_earlier_crds() {
+        let mut changes = Vec::new();
         for file in std::fs::read_dir(&release).unwrap().map(|entry| entry.unwrap().path()) {
             let name = file.file_name().unwrap().to_str().unwrap();
             if name == "objects.yaml" {
@@ -97,10 +114,14 @@ fn crds_are_compatible_with_released_versions() {
             let served = schemas(new);
             for (version, schema) in schemas(&old) {
                 let new_schema = served.get(&version).unwrap_or_else(|| panic!("{name} no longer serves {version}"));
-                find_breaking_changes(&format!("{name} {version}"), &schema, new_schema, &mut breaking_changes);
+                find_breaking_changes(&format!("{name} {version}"), &schema, new_schema, &mut changes);
                 compared_schemas += 1;
             }
         }
+        if release.ends_with("format-1/crds") {
+            changes.retain(|change| !ACCEPTED_SINCE_FORMAT_1.iter().any(|accepted| change.contains(accepted)));
+        }
+        breaking_changes.extend(changes);
     }
     assert!(compared_schemas >= 4, "only {compared_schemas} schemas compared");
     assert!(

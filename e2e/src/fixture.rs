@@ -3,6 +3,7 @@
 //! `e2e/fixtures/README.md` describes the files.
 
 mod load;
+mod lost_fields;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -10,6 +11,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result};
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
+
+pub use lost_fields::LostFields;
 
 use crate::playground::Options;
 use crate::{disk, repository};

@@ -4,6 +4,8 @@
 
 mod backup;
 mod discard;
+#[cfg(test)]
+mod fixtures_test;
 mod inspect;
 mod members;
 mod output;

@@ -28,7 +28,7 @@ const MAX_DECODED_BYTES: usize = 8 << 20;
 /// One item of a record. `id` is the `startedAt` of the agent's log entry.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-enum ChangeEvent {
+pub(crate) enum ChangeEvent {
     Started {
         id: i64,
         change: Box<ClusterChange>,
@@ -45,7 +45,7 @@ enum ChangeEvent {
 
 /// The fields of a change that a later report can replace.
 #[derive(Serialize, Deserialize)]
-struct Progress {
+pub(crate) struct Progress {
     version: i64,
     outcome: ChangeOutcome,
     summary: String,
