@@ -94,6 +94,7 @@ mod rollback;
 mod secrets;
 mod set_image;
 mod stages;
+mod stored_formats;
 mod strategies;
 mod teams;
 mod templates;
