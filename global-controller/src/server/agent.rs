@@ -5,7 +5,7 @@ mod agent_test;
 mod batch_writer;
 mod binding;
 mod bundles;
-pub(crate) mod discard;
+mod discard;
 pub(crate) mod enrollment;
 pub(crate) mod ingest;
 pub(crate) mod problems;
@@ -90,7 +90,7 @@ pub(crate) fn router(context: &Context, budgets: Arc<WriteBudgets>, peer_client:
         .route("/v1/problems", post(problems::post_problem).with_state(problems::ProblemStore::new(context)))
         .route("/v1/samples", post(post_samples).with_state(samples))
         .route("/v1/assignments", post(stream_assignments).with_state(context.stream_service()))
-        .route(discard::PATH, post(discard::discard).with_state((Arc::clone(caches), store.clone())))
+        .route("/v1/discard", post(discard::discard).with_state((Arc::clone(caches), store.clone())))
         .route("/v1/time", get(get_time))
         .layer(middleware::from_fn_with_state(MemberAuth::new(context), member::read_binding))
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
@@ -116,7 +116,7 @@ struct SampleState {
 }
 
 /// Path prefixes that only replicas may call.
-const REPLICA_ONLY_PATHS: [&str; 3] = ["/raft/", "/v1/time", discard::PATH];
+const REPLICA_ONLY_PATHS: [&str; 3] = ["/raft/", "/v1/time", "/v1/discard"];
 
 /// Adds authorization to `routes`. Only replicas may call replica routes, and removed members may call nothing.
 ///

@@ -119,7 +119,7 @@ impl Series<'_> {
     }
 }
 
-/// Formats the message for a gate that has passed, quoting the first series and the first duration.
+/// Formats the message for a gate that has passed, quoting the first series, success rate and duration.
 pub(super) fn describe_pass(
     active: &AnalysisRun<'_>,
     all_series: &[Series<'_>],
@@ -128,8 +128,9 @@ pub(super) fn describe_pass(
     let duration = all_series.iter().skip(1).find(|series| series.metric.rule.max_slowdown().is_some());
     // The message must say if only gross faults were checked.
     let quiet = all_series.iter().find(|series| series.is_quiet && series.metric.rule.is_success_rate());
-    let mut parts: Vec<String> =
-        quiet.or(all_series.first()).into_iter().chain(duration).map(Series::describe).collect();
+    let rate = quiet.or_else(|| all_series.iter().find(|series| series.metric.rule.is_success_rate()));
+    let other = all_series.first().filter(|series| !series.metric.rule.is_success_rate());
+    let mut parts: Vec<String> = [other, rate, duration].into_iter().flatten().map(Series::describe).collect();
     if all_series.len() > parts.len() {
         parts.push(format!("{} more series passed", all_series.len() - parts.len()));
     }

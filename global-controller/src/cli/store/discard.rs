@@ -5,7 +5,6 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 
 use super::{ConfigArguments, Connection, output};
-use crate::server::agent::discard::PATH;
 
 /// Timeout of one request, which reads and writes the store once.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -49,7 +48,7 @@ async fn discard_batch(connection: &Connection, prefix: &str) -> Result<Vec<Stri
 }
 
 async fn post(client: &reqwest::Client, url: &str, prefix: &str) -> Result<Vec<String>> {
-    let response = client.post(format!("{url}{PATH}")).json(prefix).timeout(REQUEST_TIMEOUT).send().await?;
+    let response = client.post(format!("{url}/v1/discard")).json(prefix).timeout(REQUEST_TIMEOUT).send().await?;
     let status = response.status();
     ensure!(status.is_success(), "{status}: {}", response.text().await?);
     Ok(response.json().await?)

@@ -11,8 +11,6 @@ use super::ingest::commit_or_reject;
 use crate::cache::Caches;
 use crate::server::error::ApiError;
 
-/// The path of the route.
-pub(crate) const PATH: &str = "/v1/discard";
 /// Keys per request. Each takes a condition and an operation.
 const BATCH_SIZE: usize = store::MAX_OPERATIONS / 2;
 
