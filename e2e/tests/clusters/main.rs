@@ -105,6 +105,7 @@ mod unreachable;
 mod unreadable_member_records;
 mod unreadable_records;
 mod untrusted_clients;
+mod upgrade;
 mod variables;
 mod watches;
 mod web_analysis;

@@ -10,7 +10,7 @@ use e2e::capacity::{self, Reservation};
 use e2e::control_plane::{ControlPlane, Role};
 use e2e::harness::{TestDir, start_cluster};
 use e2e::kubectl::Kubectl;
-use e2e::node::{Isolation, PodRunner, RunnerSetup};
+use e2e::node::{Images, Isolation, PodRunner, RunnerSetup};
 use e2e::playground::samples;
 use e2e::progress::Progress;
 use mtls::{CaBundles, Credentials, Identity, create_csr, generate_key};
@@ -43,10 +43,16 @@ pub struct InstalledFleet {
 impl InstalledFleet {
     /// Starts the clusters without installing ClusterRollout.
     pub async fn empty(name: &str, members: &[&str]) -> Self {
+        Self::with_images(name, members, Images::new()).await
+    }
+
+    /// Like [`Self::empty`]. The clusters can also pull `images`.
+    pub async fn with_images(name: &str, members: &[&str], images: Images) -> Self {
         let dir = TestDir::new(name).unwrap();
         let binaries = ProductBinaries::ensure(dir.path(), &Progress::stderr()).await.unwrap();
-        let setup =
+        let mut setup =
             RunnerSetup::new(&binaries, Isolation::Root, dir.path().join("logs"), &Progress::stderr()).await.unwrap();
+        setup.images.extend(images);
         let reservation = capacity::reserve(1 + members.len()).await;
         let hub = start_cluster(dir.path(), "hub", Role::Bare).await.unwrap();
         let mut planes = Vec::new();
