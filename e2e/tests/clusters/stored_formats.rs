@@ -78,12 +78,12 @@ const OWN_METRIC: &str = "own-metric";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn runs_of_format_1_finish() {
-    finish_runs(1).await;
+    Box::pin(finish_runs(1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn runs_of_format_2_finish() {
-    finish_runs(2).await;
+    Box::pin(finish_runs(2)).await;
 }
 
 /// Without the store, the runs come from `status.checkpoint` and from the agents' assignments.
