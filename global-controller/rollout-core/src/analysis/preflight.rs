@@ -3,6 +3,8 @@
 //! The preflight has no state in the run. Each member has one sample, which counts while it is recent and its hash
 //! matches the member's current queries. A corrected query, label or source therefore ends a hold without an action.
 
+pub(crate) mod late_members;
+
 use std::ops::Range;
 
 use crds::{MeasuredWorkload, Verdict, short_sha256};
@@ -12,9 +14,9 @@ use super::baselines::{
     find_preflight, preflight_key,
 };
 use super::data_end::{CheckedSeries, DataCheck, DataEnd};
+use super::missing_source_in_run;
 use super::request::{DueMeasurements, MeasurementRequest, PreflightCheck, PreflightMetric, QueryRole, RequestPurpose};
 use super::series::{list_rate_series_in, series_name};
-use super::{catch_up, missing_source_in_run};
 use crate::common::{MemberName, TimeDelta, Timestamp};
 use crate::gate::baseline::Discovery;
 use crate::gate::queries::conventions::MEAN_SECONDS;
@@ -101,7 +103,7 @@ pub(super) fn add_due(state: &RolloutState, inputs: &Inputs, due: &mut DueMeasur
             preflight.add_due(view, due);
         }
         add_due_for_failing(view, due);
-        catch_up::add_due(view, due);
+        late_members::add_due(view, due);
     }
 }
 

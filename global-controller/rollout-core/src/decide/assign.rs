@@ -6,7 +6,7 @@ use super::domains::DomainLimits;
 use super::draft::Draft;
 use super::{build_assignment, delayed, release};
 use crate::analysis::Preflight;
-use crate::analysis::catch_up::lacks_baseline;
+use crate::analysis::preflight::late_members::lacks_baseline;
 use crate::common::{MemberName, RunId, format};
 use crate::holds::{may_follow_spec, may_observe, may_update};
 use crate::model::{

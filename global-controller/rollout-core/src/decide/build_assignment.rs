@@ -11,7 +11,7 @@ use crds::{
 
 use super::draft::Draft;
 use crate::analysis::AnalysisRun;
-use crate::analysis::catch_up::needs_own_verdict;
+use crate::analysis::preflight::late_members::needs_own_verdict;
 use crate::analysis::unchanged::is_any_suspect;
 use crate::common::{MemberName, RunId};
 use crate::gate::baseline::COMPARABLE_FOR;

@@ -2,7 +2,8 @@
 
 use super::draft::Draft;
 use super::judge;
-use crate::analysis::catch_up::{CatchUpResult, judge_catch_ups, list_lacking_baselines};
+use crate::analysis::catch_up::{CatchUpResult, judge_catch_ups};
+use crate::analysis::preflight::late_members::list_lacking_baselines;
 use crate::common::{MemberName, format};
 use crate::model::{CatchUp, EventKind};
 

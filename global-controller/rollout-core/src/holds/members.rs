@@ -2,10 +2,11 @@
 
 use crds::RollbackMode;
 
-use crate::analysis::catch_up::{CatchUpResult, judge_catch_ups, list_lacking_baselines};
+use crate::analysis::catch_up::{CatchUpResult, judge_catch_ups};
 use crate::analysis::delayed::{Delay, describe_delay, list_awaited_members, may_still_fail};
 use crate::analysis::holds::GateHold;
 use crate::analysis::missing_series::describe_missing_series;
+use crate::analysis::preflight::late_members::list_lacking_baselines;
 use crate::analysis::warnings::describe_preflight;
 use crate::analysis::{Preflight, PreflightFinding};
 use crate::common::{Diagnosis, MemberName, ShortList, Timestamp, format};
