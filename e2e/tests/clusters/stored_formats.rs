@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Reason, RolloutHistory, RunOutcome};
 use e2e::fixture::{Fixture, MEMBERS, fleet_options};
-use e2e::harness::TestDir;
+use e2e::harness::{TestDir, wait_for};
 use e2e::playground::{ALL_MEMBERS, Playground, samples};
+use futures::future::try_join_all;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::common::{
-    HIGH_TRAFFIC, controllers, delete_and_withdraw, eventually, kubectl_on, start_fleet_early, status, stop_fleet,
-    wait_for_phase, wait_for_reason,
+    HIGH_TRAFFIC, TIMEOUT, controllers, delete_and_withdraw, eventually, kubectl_on, start_fleet_early, status,
+    stop_fleet, wait_for_phase, wait_for_reason,
 };
 
 /// What lets a recorded rollout continue.
@@ -187,23 +188,27 @@ async fn reject_bad_release(playground: &Playground) {
 async fn approve_until_finished(playground: &Playground, runs: &[(&str, usize)]) {
     let rollouts: Api<ClusterScopeRollout> = Api::all(playground.hub().client().await.unwrap());
     let runs = runs.iter().copied().collect::<BTreeMap<_, _>>();
-    eventually("the runs to finish", || async {
-        let mut unfinished = Vec::new();
+    let plugin = playground.plugin();
+    // Some rollouts need several approvals and runs in a row.
+    wait_for("the runs to finish", 3 * TIMEOUT, || async {
+        let (mut unfinished, mut approvals) = (Vec::new(), Vec::new());
         for rollout in rollouts.list(&ListParams::default()).await? {
             let name = rollout.name_any();
             let Some((count, status)) = runs.get(name.as_str()).zip(rollout.status) else { continue };
             if let Some(revision) = find_awaited_revision(&status) {
-                // A rejection is no failure, because the status may be outdated.
-                playground.plugin().run(&["approve", &name, "--revision", &revision]).await?;
+                approvals.push(["approve".to_owned(), name.clone(), format!("--revision={revision}")]);
             }
             let has_ended = matches!(status.phase, Some(Phase::Succeeded | Phase::RolledBack));
             if !has_ended || status.run < i64::try_from(*count)? {
                 unfinished.push(format!("{name}: run {} is {:?}: {:?}", status.run, status.phase, status.waiting_on));
             }
         }
+        // A rejection is no failure, because the status may be outdated.
+        try_join_all(approvals.iter().map(|arguments| plugin.run(arguments.as_slice()))).await?;
         Ok(if unfinished.is_empty() { Ok(()) } else { Err(unfinished.join("\n")) })
     })
-    .await;
+    .await
+    .unwrap();
 }
 
 /// Returns the outcome of each run in a rollout's history, oldest first.
