@@ -51,7 +51,7 @@ pub struct Analysis {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub query_language: Option<QueryLanguage>,
     /// Whether the default gate is measured in addition to what this analysis lists: each workload's success rate, client
-    /// errors, traffic and request duration. Beside metrics, alerts or templates, it passes over a workload without
+    /// errors, traffic and request duration. Beside metrics, alerts or templates, it skips a workload without
     /// requests, and status.unmeasured says so. With false, only what is listed here is measured. Defaults to true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_gate: Option<bool>,

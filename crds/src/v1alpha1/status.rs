@@ -29,7 +29,7 @@ pub struct ClusterScopeRolloutStatus {
     /// expedited, or changed nothing. Only the health of the pods was checked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub not_measured: bool,
-    /// What the gate passed over for acceptedRevision, each with the cause, such as "requests to Deployment shop/worker (no request
+    /// What the gate skipped for acceptedRevision, each with the cause, such as "requests to Deployment shop/worker (no request
     /// series) on cluster prod-eu". At most 8.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(max = 512)), extend("x-kubernetes-list-type" = "atomic"))]

@@ -102,7 +102,6 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
         assign::assign_updates(draft);
         rollback::end_rollbacks(draft);
     }
-    catch_up::record_activity(draft);
     delayed::record_waits_for_fix(draft);
     no_op::replan_if_settled(draft);
     deletion::advance_deletion(draft);
@@ -110,6 +109,7 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
     claims::release_unneeded_claims(draft);
     reject::release_replaced_revisions(draft);
     actions::reject_stale_approvals(draft);
+    catch_up::record_activity(draft);
     is_plan_stable
 }
 

@@ -591,7 +591,7 @@ impl StatusView<'_> {
         let mode = run.map_or(settings.when_unconfigured, |run| mode_without_gate(run, settings));
         let message = match mode {
             _ if run.is_some_and(Run::is_timer_only) => {
-                "No metrics were checked. Pauses end on their timer (analysis.timerOnly)."
+                "No metrics were checked. Pauses end on their timer (analysis.timerOnly or defaultGate: false)."
             }
             GateMode::TimerOnly => {
                 "No metrics were checked: no metric source is configured. Pauses end on their timer (gates.whenUnconfigured is TimerOnly)."

@@ -283,6 +283,8 @@ pub enum WaitingOn {
         pending: usize,
         /// Whether the accepted run is the latest one.
         is_latest_run: bool,
+        /// The evidence of the first failure, if it is known.
+        cause: String,
     },
     /// Members have caught up with the accepted revision, and have yet to pass the gate.
     CatchUpAnalysis {

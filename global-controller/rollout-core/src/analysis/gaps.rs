@@ -1,4 +1,4 @@
-//! What a gate passes over because no user has asked for it and there is nothing to measure, and how the status says so (rule 96).
+//! What a gate skips because no user has asked for it and there is nothing to measure, and how the status says so (rule 96).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +51,7 @@ impl Series<'_> {
     }
 }
 
-/// Returns what the current pause or soak of a run passes over, or its stage if that has no gate.
+/// Returns what the current pause or soak of a run skips, or its stage if that has no gate.
 pub(crate) fn find_gaps(run: &Run, state: &RolloutState, inputs: &Inputs) -> Gaps {
     let mut notes = Vec::from_iter(run.describe_missing_default_gate(run.stage_index).map(str::to_owned));
     let Some(pause) = AnalysisRun::of_pause(run) else { return Gaps { notes, is_total: false } };

@@ -233,7 +233,7 @@ fn describe_step(run: &Run, added: usize) -> String {
     )
 }
 
-/// Records the evidence on which a pause or soak has ended, and what it has passed over.
+/// Records the evidence on which a pause or soak has ended, and what it has skipped.
 fn record_pass(draft: &mut Draft<'_>, id: RunId) {
     let Some(run) = draft.state.find_run(id) else { return };
     let is_in_pause = run.phase.clock().is_some();

@@ -367,6 +367,7 @@ pub(super) fn catch_up_held(view: RunView<'_>) -> WaitingOn {
         members: view.names(Category::RollingBack).concat(view.names(Category::RollbackEnded)),
         pending: view.pending_members().len(),
         is_latest_run: run.number == view.rollout.state.header.runs_started,
+        cause: run.first_failure.clone(),
     }
 }
 

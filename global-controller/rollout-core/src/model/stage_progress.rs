@@ -41,7 +41,7 @@ pub struct StageProgress {
     pub gaps: Gaps,
 }
 
-/// What a gate has passed over, because there was nothing to measure (rule 96).
+/// What a gate has skipped, because there was nothing to measure (rule 96).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Gaps {

@@ -59,6 +59,14 @@ fn read_traffic<'a>(run: &Run, metric: &Metric, member: &'a str, inputs: &Inputs
     let rates = own.map(|(_, baseline)| baseline.period.map_or(0.0, |period| period.request_rate()));
     // Of the payload's workloads, one needs requests. Those that are listed all do.
     let rate = rates.reduce(if metric.workloads.is_empty() { f64::max } else { f64::min })?;
+    let baseline_requests = rate * TimeDelta::from_secs(BASELINE_SECONDS).as_secs_f64();
+    // An implied gate does not wait for such a workload (rule 96).
+    if let Rule::SuccessRate { min_requests, .. } = metric.rule
+        && metric.is_implied
+        && baseline_requests < f64::from(min_requests)
+    {
+        return None;
+    }
     let report = inputs.report(&name).filter(|_| run.payload.workload().is_some());
     let observed = report.and_then(|(_, status)| status.workload.as_ref());
     Some(Traffic {

@@ -194,9 +194,10 @@ impl WaitingOn {
                 "Hub API server unreachable; rollout on hold until the watch recovers.".to_owned()
             }
             Self::MemberUnreachable { members, allowed } => format_members_unreachable(members, *allowed),
-            Self::CatchUpHeld { failures, allowed, members, pending, is_latest_run } => {
+            Self::CatchUpHeld { failures, allowed, members, pending, is_latest_run, cause } => {
                 let subject = if *is_latest_run { "Catch-up" } else { "Catch-up to the previously accepted revision" };
-                format_catch_up_held(subject, *failures, *allowed, members, *pending)
+                let cause = if cause.is_empty() { String::new() } else { format!(" First failure: {cause}.") };
+                format_catch_up_held(subject, *failures, *allowed, members, *pending) + &cause
             }
             Self::CatchUpAnalysis { members, text, verdict, .. } => {
                 let state = match verdict {

@@ -17,7 +17,7 @@ use crate::progress::reports::MemberProblem;
 const SHOW_LABELS: &str = "kubectl get memberclusters --show-labels";
 const CORDON: &str = "kubectl clusterrollout cordon CLUSTER";
 const WITHOUT_REQUESTS: &str =
-    "If it serves no requests, set spec.analysis.timerOnly: true, or add a query or a Job to spec.analysis.metrics";
+    "If it never serves requests, set spec.analysis.timerOnly: true, or add a query or a Job to spec.analysis.metrics";
 
 /// What the suggested commands act on.
 #[derive(Clone, Copy)]
@@ -227,7 +227,7 @@ impl Steps<'_> {
             WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => self.run_action("To retry", Retry).run_action("To roll back", Abort),
             WaitingOn::Gate { verdict: Some(Verdict::Inconclusive), .. } => self.advise("If this persists, check the metric and its source"),
             WaitingOn::Gate { verdict: Some(Verdict::NoData), .. } => self
-                .advise("Check that the workload receives traffic and that the query matches its labels")
+                .advise("Check that the pods do not hang, that the workload receives traffic and that the query matches its labels")
                 .advise(WITHOUT_REQUESTS)
                 .advise("To measure only some workloads, list them in spec.analysis.successRate.workloads"),
             WaitingOn::CheckInconclusive { .. } => self.run_action("To restart the pause and its Jobs", Retry),

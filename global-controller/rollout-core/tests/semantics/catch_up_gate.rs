@@ -55,6 +55,7 @@ fn rule_35_late_member_that_fails_rolls_back_alone_and_alerts() {
         sim.serve(600, load);
         sim.assert_fleet("CatchUpHeld", "v2 v2 v1");
         assert_eq!(firing(&sim), [AlertKind::Held]);
+        assert!(sim.message().contains("failed on cluster prod3 ("), "{}", sim.message());
 
         sim.apply_action(ActionKind::Retry, "v2");
         sim.serve(300, healthy);

@@ -1,4 +1,4 @@
-//! The gate that a stage really has: the default one, what adds to it, and what it passes over (rule 96).
+//! The gate that a stage really has: the default one, what adds to it, and what it skips (rule 96).
 
 use crds::{GateMode, Phase};
 use serde_json::Value;
@@ -157,7 +157,7 @@ fn rule_96_implied_gate_measures_requests_that_begin_with_the_release() {
 }
 
 #[test]
-fn rule_96_implied_gate_does_not_pass_over_a_release_that_hangs() {
+fn rule_96_implied_gate_does_not_skip_a_release_that_hangs() {
     let sim = release(rollout(PAUSE, Some(&own_metric())), changing_to(Load::default()));
     assert_eq!((sim.phase(), sim.running_tags()), (Phase::Holding, "v2 v1".to_owned()));
 }

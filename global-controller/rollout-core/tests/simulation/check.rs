@@ -199,8 +199,8 @@ impl Simulation {
                 && (was_postponed || is_spike || (is_rate(key) && has_history(sample, "passedPause")));
             let facts = key.member.as_ref().and_then(|member| self.members.get(member));
             let is_drained = sample.verdict == crds::Verdict::NoData && facts.is_some_and(|facts| facts.cordoned);
-            let is_passed_over = sample.verdict == crds::Verdict::NoData && is_implied(key) && has_gaps;
-            let is_exempt = is_waived || is_excused || is_drained || is_passed_over;
+            let is_skipped = sample.verdict == crds::Verdict::NoData && is_implied(key) && has_gaps;
+            let is_exempt = is_waived || is_excused || is_drained || is_skipped;
             assert!(passed || is_exempt, "advanced although {key} is {sample:?}");
         }
     }

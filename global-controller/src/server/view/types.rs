@@ -51,7 +51,7 @@ pub(super) struct RolloutView {
     /// Whether the accepted revision succeeded without analysis.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub not_measured: bool,
-    /// What the gate passed over for the accepted revision.
+    /// What the gate skipped for the accepted revision.
     #[serde(skip)]
     pub unmeasured: Vec<String>,
     pub paused: bool,

@@ -209,7 +209,7 @@ fn first_next_step_of_a_hold_is_its_button_or_its_second_sentence() {
 }
 
 #[test]
-fn success_names_what_the_gate_passed_over() {
+fn success_names_what_the_gate_skipped() {
     let run = latest_run(&view_with_status(&json!({"phase": "Succeeded", "run": 1, "unmeasured": ["alerts"]})));
     assert_eq!(run["advice"]["sentence"], json!(["Not measured: alerts."]));
 }

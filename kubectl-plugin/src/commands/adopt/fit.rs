@@ -117,7 +117,7 @@ impl<P: AsyncFn(&str, Value) -> Result<PlanResponse>> Fitter<'_, P> {
         {
             plan = self.plan_release(&adoption.name, &fit.spec, copies).await?;
         }
-        // A gate that is only implied passes over such a workload, and so has no fix.
+        // A gate that is only implied skips such a workload, and so has no fix.
         let holds_without_metrics = !plan.measurements.is_empty()
             && plan.measurements.iter().all(|one| one.request_metrics == RequestMetrics::Absent && one.fix.is_some());
         if holds_without_metrics && self.has_measured_neighbors(copies).await? {

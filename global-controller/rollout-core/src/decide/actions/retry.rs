@@ -157,6 +157,7 @@ fn forget_failures(draft: &mut Draft<'_>, id: RunId) {
     }
     draft.update_run(id, |run, state| {
         run.stages.iter_mut().for_each(|stage| stage.failures = 0);
+        run.first_failure.clear();
         count_failures(run, state, inputs);
     });
     // The members may have moved to other stages or variants since they failed.
