@@ -89,7 +89,9 @@ impl Simulation {
     fn check_queue(&self, decision: &Decision) {
         let is_queued = self.summary().status.queued_revision.is_some() && !is_recovering(&self.state, &self.inputs());
         if let Some((before, after)) = self.state.run().zip(decision.state.run()).filter(|_| is_queued) {
-            let is_same = (before.number, &before.pipeline) == (after.number, &after.pipeline);
+            // A source that is configured during the run gives its stages the default soak (rule 96).
+            let has_new_source = before.gating.defaults != after.gating.defaults;
+            let is_same = before.number == after.number && (before.pipeline == after.pipeline || has_new_source);
             assert!(is_same || after.is_rolled_back() || !self.actions.is_empty(), "the queue was bypassed");
         }
     }

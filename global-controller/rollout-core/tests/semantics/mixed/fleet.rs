@@ -357,6 +357,7 @@ impl Fleet {
             }),
             is_selected: info.labels["selected"] == "true",
             is_assigned: self.sim.assignments.contains_key(name),
+            is_catching_up: self.sim.state.members.get(name).is_some_and(|record| record.catch_up.is_some()),
             stage: info.labels["env"].clone(),
         }
     }

@@ -22,6 +22,8 @@ pub struct Member {
     pub is_selected: bool,
     /// Whether the hub has an assignment for the member.
     pub is_assigned: bool,
+    /// Whether the member has caught up, and has not passed the gate since.
+    pub is_catching_up: bool,
     pub stage: String,
 }
 
@@ -115,10 +117,10 @@ impl Oracle {
                 }
             }
             if member.is_selected {
-                let is_on_trial = status
-                    .runs
-                    .iter()
-                    .any(|run| Some(&run.revision) == status.accepted_revision.as_ref() && run.stage == member.stage);
+                let is_on_trial = member.is_catching_up
+                    || status.runs.iter().any(|run| {
+                        Some(&run.revision) == status.accepted_revision.as_ref() && run.stage == member.stage
+                    });
                 if accepted.is_some() && member.version == accepted && !is_named(status, member) && !is_on_trial {
                     self.served.insert(key.clone());
                 }
