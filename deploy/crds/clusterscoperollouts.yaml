@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+849141a7
+    rollout.example.com/release: 0.1.0+4862b26b
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -177,7 +177,7 @@ spec:
                   defaultGate:
                     description: |-
                       Whether the default gate is measured in addition to what this analysis lists: each workload's success rate, client
-                      errors, traffic and request duration. Beside metrics, alerts or templates, it passes over a workload without
+                      errors, traffic and request duration. Beside metrics, alerts or templates, it skips a workload without
                       requests, and status.unmeasured says so. With false, only what is listed here is measured. Defaults to true.
                     nullable: true
                     type: boolean
@@ -1510,7 +1510,7 @@ spec:
                             defaultGate:
                               description: |-
                                 Whether the default gate is measured in addition to what this analysis lists: each workload's success rate, client
-                                errors, traffic and request duration. Beside metrics, alerts or templates, it passes over a workload without
+                                errors, traffic and request duration. Beside metrics, alerts or templates, it skips a workload without
                                 requests, and status.unmeasured says so. With false, only what is listed here is measured. Defaults to true.
                               nullable: true
                               type: boolean
@@ -3309,7 +3309,7 @@ spec:
                 type: boolean
               unmeasured:
                 description: |-
-                  What the gate passed over for acceptedRevision, each with the cause, such as "requests to Deployment shop/worker (no request
+                  What the gate skipped for acceptedRevision, each with the cause, such as "requests to Deployment shop/worker (no request
                   series) on cluster prod-eu". At most 8.
                 items:
                   maxLength: 512

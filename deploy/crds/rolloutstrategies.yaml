@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+dc8c90ed
+    rollout.example.com/release: 0.1.0+4332cd89
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -353,7 +353,7 @@ spec:
                         defaultGate:
                           description: |-
                             Whether the default gate is measured in addition to what this analysis lists: each workload's success rate, client
-                            errors, traffic and request duration. Beside metrics, alerts or templates, it passes over a workload without
+                            errors, traffic and request duration. Beside metrics, alerts or templates, it skips a workload without
                             requests, and status.unmeasured says so. With false, only what is listed here is measured. Defaults to true.
                           nullable: true
                           type: boolean
