@@ -196,8 +196,7 @@ impl WaitingOn {
             Self::MemberUnreachable { members, allowed } => format_members_unreachable(members, *allowed),
             Self::CatchUpHeld { failures, allowed, members, pending, is_latest_run, cause } => {
                 let subject = if *is_latest_run { "Catch-up" } else { "Catch-up to the previously accepted revision" };
-                let cause = if cause.is_empty() { String::new() } else { format!(" First failure: {cause}.") };
-                format_catch_up_held(subject, *failures, *allowed, members, *pending) + &cause
+                format_catch_up_held(subject, *failures, *allowed, members, *pending, cause)
             }
             Self::CatchUpAnalysis { members, text, verdict, .. } => {
                 let state = match verdict {
@@ -404,12 +403,14 @@ fn format_catch_up_held(
     allowed: usize,
     members: &ShortList<MemberName>,
     pending: usize,
+    cause: &str,
 ) -> String {
+    let cause = if cause.is_empty() { String::new() } else { format!(": {cause}") };
     let names = format::list_of(format::fit_list(&members.first), members.total);
     let names = if members.is_empty() { String::new() } else { format!(" ({names})") };
     let waiting = if pending == 0 { "further clusters".to_owned() } else { format::clusters(pending) };
     format!(
-        "{subject} on hold: {} failed{names}, {allowed} allowed. The update of {waiting} waits until maxFailures is raised or the revision changes.",
+        "{subject} on hold: {} failed{names}, {allowed} allowed{cause}. The update of {waiting} waits for a higher maxFailures or a new revision.",
         format::clusters(failures),
     )
 }
