@@ -174,7 +174,7 @@ impl AssignmentStream {
         }
     }
 
-    /// Skips an event of a newer hub, and tells the hub so if it waits for an answer.
+    /// Skips an event of a newer hub, and reports that if the hub waits for an answer.
     fn skip_event(&self, event: &UnknownEvent, error: &serde_json::Error, inbox: &Mutex<Inbox>) {
         let mut logged_types = self.logged_types.lock();
         let kind = crds::truncate_middle(&event.kind, 64);
