@@ -83,6 +83,7 @@ fn is_blocked_by_policy(hub: &HubCache, mirror: &Mirror, assignment: &RolloutAss
         mismatch: None,
         reachable: Reachability::Reachable,
         cordoned: false,
+        is_leaving: false,
         uploaded: true,
         api_level: crds::AGENT_API_LEVEL,
         problem: None,

@@ -21,7 +21,7 @@ struct Arguments {
 enum Command {
     /// Run a controller replica until SIGINT or SIGTERM.
     Serve(cli::serve::Arguments),
-    /// Remove the finalizer from all rollouts after the controller has been deleted.
+    /// Remove the finalizer from all rollouts and members after the controller has been deleted.
     Uninstall(cli::uninstall::Arguments),
     /// Back up, restore or inspect the embedded store.
     #[command(subcommand)]

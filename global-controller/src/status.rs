@@ -4,6 +4,7 @@ mod actions;
 pub mod alerts;
 mod events;
 pub(crate) mod history;
+mod member_finalizer;
 mod members;
 pub(crate) mod notifications;
 mod pacing;
@@ -32,6 +33,7 @@ use crate::cache::hub::actions::has_outcome;
 use crate::cache::{Caches, mirror};
 use crate::common::backoff::Backoff;
 use crate::common::metrics::Metrics;
+use member_finalizer::FinalizerTracker;
 use pacing::Pacer;
 use slots::{TimedOut, WriteSlots};
 
@@ -114,6 +116,7 @@ struct Publisher<'a> {
     finalizer_slots: Arc<WriteSlots>,
     tracker: ChangeTracker,
     pacer: Pacer,
+    member_finalizers: FinalizerTracker,
     writes: FuturesUnordered<BoxFuture<'a, WriteResult>>,
     /// The objects in `writes`, and whether each has changed again since its write was started.
     in_flight: BTreeMap<ObjectKey, bool>,
@@ -134,6 +137,7 @@ impl<'a> Publisher<'a> {
             finalizer_slots: Arc::default(),
             tracker: ChangeTracker::default(),
             pacer: Pacer::default(),
+            member_finalizers: FinalizerTracker::default(),
             writes: FuturesUnordered::new(),
             in_flight: BTreeMap::new(),
             retries: BTreeMap::new(),
@@ -142,8 +146,11 @@ impl<'a> Publisher<'a> {
     }
 
     async fn run(mut self, store: &Store, lane: Lane) {
-        let is_wanted =
-            if lane == Lane::Members { Notification::affects_members } else { Notification::affects_rollouts };
+        let is_wanted = if lane == Lane::Members {
+            member_finalizer::affects_member_objects
+        } else {
+            Notification::affects_rollouts
+        };
         // As a stream, the subscription keeps its debounce timer when a write finishes first.
         let changes = futures::stream::unfold(self.caches.bus.subscribe(is_wanted), |mut changes| async move {
             Some((changes.next(DEBOUNCE, None).await, changes))
@@ -154,8 +161,8 @@ impl<'a> Publisher<'a> {
         // Catch up first, so that stale state does not overwrite what the previous leader published.
         mirror::catch_up(&self.caches.mirror, store).await;
         loop {
-            let next =
-                self.waiting_retries().map(|(_, at)| at).chain(self.pacer.next_turn()).fold(resync_at, Instant::min);
+            let turns = self.pacer.next_turn().into_iter().chain(self.member_finalizers.next_poll());
+            let next = self.waiting_retries().map(|(_, at)| at).chain(turns).fold(resync_at, Instant::min);
             let mut dirty = tokio::select! {
                 Some(dirty) = changes.next() => dirty,
                 () = tokio::time::sleep_until(next) => DirtySet::default(),
@@ -194,9 +201,11 @@ impl<'a> Publisher<'a> {
         let due = self.waiting_retries().filter(|(_, at)| *at <= now).map(|(object, _)| object.clone());
         let mut objects: BTreeSet<ObjectKey> = due.collect();
         if lane == Lane::Members {
-            let hub = self.caches.hub.read();
-            let members =
-                if includes_all { hub.members().map(|(name, _)| name.clone()).collect() } else { dirty.members };
+            let mut members = std::mem::take(&mut dirty.members);
+            if includes_all {
+                members.extend(self.caches.hub.read().members().map(|(name, _)| name.clone()));
+            }
+            self.member_finalizers.add_affected(self.caches, &dirty, &mut members, now);
             objects.extend(members.into_iter().map(ObjectKey::Member));
             return objects;
         }
@@ -299,7 +308,10 @@ async fn write_object(caches: &Caches, metrics: &Metrics, client: &Client, objec
         ObjectKey::Rollout(uid) => {
             rollouts::publish(caches, &metrics.rollouts, client, uid, &caches.member_facts()).await
         }
-        ObjectKey::Member(name) => members::publish(&caches.hub, &caches.mirror, client, name).await,
+        ObjectKey::Member(name) => match member_finalizer::find_patch(caches, name) {
+            Some(patch) => write::patch_metadata::<crds::MemberCluster>(client, name, patch).await,
+            None => members::publish(&caches.hub, &caches.mirror, client, name).await,
+        },
         ObjectKey::Action(name) => actions::publish(&caches.hub, &caches.mirror, client, name).await,
     }
 }

@@ -50,6 +50,7 @@ impl Fleet {
             labels: [("env".to_owned(), "prod".to_owned())].into(),
             reachable: Reachability::Reachable,
             cordoned: false,
+            is_leaving: false,
             uploaded: true,
             api_level: crds::AGENT_API_LEVEL,
             problem: None,

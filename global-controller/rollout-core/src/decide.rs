@@ -17,6 +17,7 @@ mod delayed;
 mod deletion;
 mod domains;
 mod draft;
+mod failures;
 mod finish;
 mod gate;
 mod history;
@@ -27,6 +28,7 @@ mod observe;
 mod plan;
 mod recover;
 mod reject;
+mod rejections;
 mod release;
 mod rollback;
 mod start;
@@ -71,7 +73,9 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
         if let Some(payload) = &rollout.payload {
             restore_payload(&mut draft.state, payload);
         }
+        rejections::inherit_rejections(draft, rollout);
         start::start_next_run(draft);
+        rejections::take_over_clusters(draft, rollout);
         is_plan_stable = plan::sync_plan(draft, rollout, &plan_before);
         window::sync_window(draft);
     }
@@ -82,7 +86,7 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
         return false;
     }
 
-    // Judge. A deleted rollout only finishes a rollback that has started.
+    // Judge. A deleted rollout only rolls back.
     let is_deleted = inputs.desired.is_deleted() && inputs.hub.restored.is_none();
     actions::apply_retries(draft);
     if !is_deleted {
@@ -260,6 +264,7 @@ fn affected_member(command: &Command) -> Option<&MemberName> {
         Command::Claim { .. }
         | Command::Release { .. }
         | Command::SetRetained { .. }
+        | Command::SetRejections { .. }
         | Command::AcceptHub
         | Command::EmitEvent { .. }
         | Command::ReleaseFinalizer => None,

@@ -91,7 +91,11 @@ pub(crate) fn may_start(
         return Err(WaitingOn::NeedsRetry {
             is_quarantined: state.header.revisions.is_quarantined(&payload.revision),
             payload: PayloadDescription::of(&payload.revision, &payload.content),
-            cause: run.map(Run::describe_failure).unwrap_or_default(),
+            cause: if state.header.revisions.is_inherited(&payload.revision) {
+                "the revision was rejected before this rollout was recreated".to_owned()
+            } else {
+                run.map(Run::describe_failure).unwrap_or_default()
+            },
             member: run.and_then(|run| state.find_failure_site(run)),
         });
     }
@@ -107,6 +111,7 @@ pub(crate) fn may_start(
     }
     if let NextRun::New(payload) = next {
         members::check_variants(&payload.content, &selection.members, inputs)?;
+        rollback::check_failed_clusters(payload, rollout, &selection.members, state, inputs)?;
     }
     // Only the first run waits for all claims. A later one continues as long as no approval depends on a contested member.
     let availability = ClaimAvailability::of(rollout, &selection.members, &inputs.claims);
@@ -196,7 +201,7 @@ pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
     // A catch-up has no steps and no gate. Its members wait for `paused` one by one, as `Category::Paused`.
     if !run.is_progressing() {
-        return may_observe(view).map(drop);
+        return if rollback::may_fall_back_after_deletion(view) { Ok(()) } else { may_observe(view).map(drop) };
     }
     may_advance(view)?;
     if let Some(stage) = run.empty_stage() {

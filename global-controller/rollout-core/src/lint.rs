@@ -127,7 +127,10 @@ fn lint_approvals(
             // If members leave the stage, 10% is fewer than before, but those already admitted stay.
             let kept = previous.filter(|previous| previous.stage_index == index).map_or(0, |one| one.admitted.len());
             // A member that has failed is replaced if the others leave.
-            let mut allowed = weight.of(stage.members).max(kept).max(stage.failures + 1);
+            let mut allowed = weight
+                .of(stage.members)
+                .max(kept)
+                .max(stage.failures + state.header.failed_clusters.count(&run.revision) + 1);
             // Each untested content gets a member, even beyond the weight (rule 80).
             if run.is_retesting() {
                 allowed = allowed.max(run.contents.planned.union(&run.contents.late).count() + stage.failures);

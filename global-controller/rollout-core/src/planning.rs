@@ -7,6 +7,7 @@ pub(crate) mod dependencies;
 pub(crate) mod image_holds;
 pub(crate) mod impact;
 pub(crate) mod next_run;
+pub(crate) mod patience;
 pub(crate) mod policy;
 pub(crate) mod promotion;
 pub(crate) mod selection;

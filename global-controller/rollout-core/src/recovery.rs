@@ -75,11 +75,12 @@ pub(crate) fn adopt_state(stored: &RolloutState, recovery: &Recovery, inputs: &I
     state.header.has_lost_store = true;
     state.header.settled_run = state.header.settled_run.max(RunNumber::new(status.settled_run.min(status.run)));
     state.header.strategy_has_approvals |= status.strategy_has_approvals;
-    let Checkpoint { runs, revisions, rolled_back_images, .. } = Checkpoint::decode(status);
+    let Checkpoint { runs, revisions, rolled_back_images, failed_clusters, .. } = Checkpoint::decode(status);
     if is_status_newer(stored, status) {
         state.header.runs_started = RunNumber::new(status.run);
         state.header.revisions = revisions;
         state.header.rolled_back_images = rolled_back_images;
+        state.header.failed_clusters = failed_clusters;
         state.runs = runs.iter().filter_map(|saved| restore_run(saved, stored, recovery, inputs)).collect();
     }
     adopt_later_run(&mut state, recovery, inputs);

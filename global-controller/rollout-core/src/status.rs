@@ -472,7 +472,9 @@ impl StatusView<'_> {
         let rolling_back = count_phases(MemberPhase::has_pending_rollback) + planned.iter().filter(is_stuck).count();
         let deferred = self.deferred_members();
         let deferred_assigned = deferred.iter().filter(|name| state.phase_of(name).is_assigned()).count();
-        let failures = state.run().map_or(0, Run::failures);
+        // A member may have failed with the revision in an earlier run, or have missed its retry.
+        let given_up = if state.run().is_some_and(Run::is_rolled_back) { 0 } else { self.failed_members().len() };
+        let failures = state.run().map_or(0, Run::failures).max(given_up);
         // Such a member was healthy on a cluster that its name no longer leads to.
         let is_displaced = |name: &&MemberName| {
             inputs.mismatch(name).is_some() && matches!(state.phase_of(name), MemberPhase::Healthy { .. })

@@ -14,10 +14,11 @@
 
 use crds::Revision;
 
-use crate::common::{MemberName, Timestamp};
+use crate::common::{MemberName, TimeDelta, Timestamp};
 use crate::model::{
     ClusterContent, Inputs, MemberPhase, MemberRecord, RevisionPhase, RolloutState, Run, RunPhase, targets_of,
 };
+use crate::planning::patience::{DELETION_PATIENCE, FIX_PATIENCE, is_fix_waiting};
 use crate::planning::untested::untested_content;
 
 /// What a member should run.
@@ -42,6 +43,8 @@ pub(crate) enum Selection {
     Excluded,
     /// It is not selected.
     Deselected,
+    /// Its `MemberCluster` is being deleted, and waits for its release.
+    Leaving,
     /// No agent acts for it, because its `MemberCluster` is gone.
     Deleted,
 }
@@ -51,7 +54,7 @@ impl Selection {
     pub fn of_unplanned(name: &MemberName, inputs: &Inputs) -> Self {
         if !inputs.has_agent(name) {
             Self::Deleted
-        } else if inputs.members.contains_key(name) && inputs.is_selected(name) {
+        } else if inputs.is_selected_member(name) {
             Self::Excluded
         } else {
             Self::Deselected
@@ -77,6 +80,8 @@ impl<'a> Member<'a> {
     pub fn new(name: &'a MemberName, selection: Selection, state: &'a RolloutState, inputs: &'a Inputs) -> Self {
         let record = state.members.get(name);
         let rejected = rejected_revision(name, state, inputs);
+        // The plan does not follow an invalid spec, so it may still have the member.
+        let selection = if inputs.is_leaving(name) { Selection::Leaving } else { selection };
         let mut member = Self { name, record, run: None, rejected, selection, state, inputs };
         if selection == Selection::Planned {
             member.run = state.live_runs().rfind(|run| member.is_admitted_by(run));
@@ -90,10 +95,12 @@ impl<'a> Member<'a> {
         let update = self.run.filter(|run| self.can_advance(run));
         let Some(record) = self.record else {
             // The member is new, or was released and has returned. Whatever it runs, there is nothing to restore.
-            return update.map_or(Keep, Advance);
+            return update.filter(|_| !self.state.header.deleting).map_or(Keep, Advance);
         };
-        if self.selection == Selection::Deleted {
-            return Release;
+        match self.selection {
+            Selection::Leaving if self.rolls_back_before_leaving(record) => return Restore,
+            Selection::Leaving | Selection::Deleted => return Release,
+            Selection::Planned | Selection::Excluded | Selection::Deselected => {}
         }
         if self.continues_rollback(record, update) || self.has_abandoned_canary(record) {
             return Restore;
@@ -104,10 +111,23 @@ impl<'a> Member<'a> {
             return target;
         }
         match (update, self.selection) {
+            // A deleted rollout updates a member only to replace a rejected revision.
+            (Some(run), _) if self.state.header.deleting && !run.phase_of(record).is_assigned() => Keep,
             (Some(run), _) => self.follow(run, record),
             (None, Selection::Deselected) => self.leave(record),
             (None, _) => Keep,
         }
+    }
+
+    /// Returns whether a member whose `MemberCluster` is being deleted must return to its previous state first (rule 36).
+    fn rolls_back_before_leaving(&self, record: &MemberRecord) -> bool {
+        if record.phase.has_pending_rollback() {
+            return self.rollback_deadline().is_none_or(|deadline| deadline > self.inputs.now);
+        }
+        let is_unusable = |rejected| matches!(self.rate_previous(record, rejected), Previous::Unusable);
+        let can_restore = !self.state.may_uninstall_unasked(record) && !self.rejected.is_some_and(is_unusable);
+        let needs_rollback = record.pod_canary.is_some() || (self.state.has_unaccepted_update(record) && can_restore);
+        needs_rollback && record.phase != MemberPhase::Withdrawing
     }
 
     /// Returns whether the member must finish a rollback before any update. That includes the rollback before its retry.
@@ -155,6 +175,9 @@ impl<'a> Member<'a> {
     fn rate_previous(&self, record: &MemberRecord, rejected: &Revision) -> Previous {
         let state = self.state;
         let Some(point) = &record.restore_point else { return Previous::Unusable };
+        if state.header.deleting && state.may_uninstall_unasked(record) {
+            return Previous::Unusable;
+        }
         let accepted = state.accepted_run();
         // If prod has rolled back from v4 to v3 and v3 is then rejected, it is already in its previous state. A member that went
         // from one variant of v3 to another is not, although the revision is the same.
@@ -248,7 +271,7 @@ impl<'a> Member<'a> {
     /// Returns whether a run has updated the member, has reached it in a step, or has passed its stage (rule 55).
     fn is_admitted_by(&self, run: &Run) -> bool {
         if let Some(record) = self.record
-            && (run.phase_of(record).is_assigned() || self.has_failed_in(run))
+            && (run.phase_of(record).is_assigned() || run.has_given_up_on(record))
         {
             // If the accepted v2 fails in a stage that was added later, its run stays live for all but that stage's members.
             let is_undone = run.is_rolled_back() && run.can_undo(record);
@@ -307,9 +330,9 @@ impl<'a> Member<'a> {
             && (is_newest || self.inputs.claims.find_conflict(uid, self.name, &targets_of(&run.payload)).is_none())
     }
 
-    /// Returns whether the member has failed in a run, which then never updates it again without a retry.
+    /// Returns whether the member has failed with the revision of a run, which then never updates it without a retry.
     pub fn has_failed_in(&self, run: &Run) -> bool {
-        self.record.is_some_and(|record| run.has_given_up_on(record))
+        self.state.has_failed_with(run, self.name)
     }
 
     /// Returns whether `run` has begun to replace what the member runs.
@@ -326,8 +349,22 @@ impl<'a> Member<'a> {
     /// Returns the time at which the rollback of a reachable member is overdue. It could not report while there was no leader.
     pub fn rollback_deadline(&self) -> Option<Timestamp> {
         let MemberPhase::RollingBack { since } = self.record?.phase else { return None };
-        let deadline = since.max(self.inputs.leading_since) + self.state.run()?.rules.progress_deadline();
-        self.inputs.is_reachable(self.name).then_some(deadline)
+        let limit = self.state.run()?.rules.progress_deadline();
+        let limit = self.patience().map_or(limit, |patience| patience.min(limit));
+        self.inputs.is_reachable(self.name).then_some(since.max(self.inputs.leading_since) + limit)
+    }
+
+    /// Returns how long the member's rollback may make no progress, if something waits for it (rule 31).
+    fn patience(&self) -> Option<TimeDelta> {
+        let Self { state, inputs, .. } = *self;
+        let record = self.record?;
+        let has_later_run = self.run.is_some_and(|run| run.is_candidate() && run.id > record.run);
+        let is_awaited = self.rejected.is_some() && is_fix_waiting(state, inputs);
+        if has_later_run || is_awaited || (state.header.deleting && inputs.hub.replaced) {
+            return Some(FIX_PATIENCE);
+        }
+        let delays_deletion = state.header.deleting && !state.header.finalizer_released;
+        (delays_deletion || self.selection == Selection::Leaving).then_some(DELETION_PATIENCE)
     }
 }
 

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rollout_core::{
-    ClaimTable, Claims, Contender, Inputs, RetainedStates, Rollout, RolloutState, RunNumber, Timestamp, live_targets,
-    reserved_by_older, targets,
+    ClaimTable, Claims, Contender, Inputs, RetainedRejections, RetainedStates, Rollout, RolloutState, RunNumber,
+    Timestamp, live_targets, reserved_by_older, targets,
 };
 use tokio::time::Instant;
 
@@ -77,6 +77,12 @@ pub(crate) fn held_claims(mirror: &Mirror, uid: &str, rollout: Option<&Rollout>,
     let mut targets = rollout.map(targets).unwrap_or_default();
     targets.extend(mirror.rollout(uid).map(|stored| live_targets(&stored.state)).unwrap_or_default());
     mirror.claims().table(uid, &targets, hub)
+}
+
+/// Returns what deleted rollouts of a rollout's targets have rejected.
+pub(crate) fn retained_rejections(mirror: &Mirror, rollout: Option<&Rollout>) -> RetainedRejections {
+    let rollout = rollout.filter(|_| !mirror.rejections.is_empty());
+    rollout.map(|rollout| mirror.rejections.for_targets(&targets(rollout))).unwrap_or_default()
 }
 
 /// Returns the previous states that deleted rollouts left on a rollout's targets.

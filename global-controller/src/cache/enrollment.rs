@@ -7,7 +7,7 @@
 //!
 //! Every replica applies [`current_record`] to each request, so a revocation takes effect before the leader has stored it.
 
-use crds::{ConnectionType, MemberCluster};
+use crds::{ConnectionType, FINALIZER, MemberCluster};
 use kube::ResourceExt as _;
 use rollout_core::Timestamp;
 
@@ -92,9 +92,14 @@ fn revocation_cause(record: &EnrollmentRecord, member: MemberOnHub<'_>, is_annot
     if is_recreated { Some(RevocationCause::Deleted) } else { ineligibility(object) }
 }
 
+/// Returns whether a member is being deleted, and its agent may still roll back and withdraw its assignments (rule 36).
+pub(crate) fn is_leaving(object: &MemberCluster) -> bool {
+    object.metadata.deletion_timestamp.is_some() && object.finalizers().iter().any(|name| name == FINALIZER)
+}
+
 /// Returns the reason why no agent may act for the member in its current state, if there is one.
 pub(crate) fn ineligibility(object: &MemberCluster) -> Option<RevocationCause> {
-    if object.metadata.deletion_timestamp.is_some() {
+    if object.metadata.deletion_timestamp.is_some() && !is_leaving(object) {
         return Some(RevocationCause::Deleted);
     }
     (object.spec.connection.connection_type == ConnectionType::Kubeconfig).then_some(RevocationCause::Agentless)

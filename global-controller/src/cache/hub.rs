@@ -49,6 +49,9 @@ pub(crate) struct HubCache {
     rollout_names: BTreeMap<String, String>,
     /// The UIDs of rollouts whose final deletion, after finalizer removal, was observed, with the time of each.
     deletions: BTreeMap<String, Instant>,
+    /// The UIDs of the objects that were seen being deleted with `--cascade=orphan`, with the time of each. The garbage
+    /// collector may remove that finalizer at any time.
+    orphans: BTreeMap<String, Instant>,
     actions: ActionIndex,
     pub templates: templates::TemplateIndex,
     pub policies: policies::PolicyIndex,
@@ -143,13 +146,18 @@ impl HubCache {
         self.deletions.contains_key(uid)
     }
 
-    /// Records an observed deletion. Evicts the oldest entry when the limit is exceeded.
     fn record_deletion(&mut self, uid: String, now: Instant) {
-        self.deletions.insert(uid, now);
-        if self.deletions.len() > MAX_DELETIONS {
-            let oldest = self.deletions.iter().min_by_key(|(_, at)| **at).map(|(uid, _)| uid.clone());
-            oldest.and_then(|uid| self.deletions.remove(&uid));
-        }
+        insert_bounded(&mut self.deletions, uid, now);
+    }
+
+    /// Returns true if a rollout or a member is being deleted with `--cascade=orphan`.
+    pub fn is_orphaned(&self, uid: &str) -> bool {
+        self.orphans.contains_key(uid)
+    }
+
+    /// Records a deletion with `--cascade=orphan`.
+    pub fn record_orphan(&mut self, uid: String, now: Instant) {
+        insert_bounded(&mut self.orphans, uid, now);
     }
 
     /// Returns the size of an object on the hub, including the parts that are not cached.
@@ -181,6 +189,15 @@ impl HubCache {
 
     pub fn member(&self, name: &str) -> Option<&Arc<MemberCluster>> {
         self.members.get(name)
+    }
+}
+
+/// Records an observed deletion. Evicts the oldest entry when the limit is exceeded.
+fn insert_bounded(deletions: &mut BTreeMap<String, Instant>, uid: String, now: Instant) {
+    deletions.insert(uid, now);
+    if deletions.len() > MAX_DELETIONS {
+        let oldest = deletions.iter().min_by_key(|(_, at)| **at).map(|(uid, _)| uid.clone());
+        oldest.and_then(|uid| deletions.remove(&uid));
     }
 }
 

@@ -11,6 +11,8 @@ use rollout_core::{MemberInfo, MemberMap, MemberName, Reachability};
 use tokio::time::Instant;
 
 use super::Caches;
+use super::enrollment::is_leaving;
+use super::hub::HubCache;
 use super::hub::annotations::variable_annotations;
 use crate::cache::binding::BindingState;
 use crate::cache::bus::{Bus, Notification, Subscription};
@@ -49,6 +51,12 @@ pub(crate) fn blocking_problem(member: &MemberCluster, stored: Option<&StoredMem
     }
 }
 
+/// Returns whether a member is being deleted, and nothing is rolled back or withdrawn first.
+pub(crate) fn has_left(member: &MemberCluster, hub: &HubCache) -> bool {
+    let is_orphaned = member.metadata.uid.as_ref().is_some_and(|uid| hub.is_orphaned(uid));
+    member.metadata.deletion_timestamp.is_some() && (is_orphaned || !is_leaving(member))
+}
+
 impl Caches {
     /// Returns the facts of every member. While nothing changes, the same shared map is returned, which makes
     /// comparisons free.
@@ -66,7 +74,8 @@ impl Caches {
         for name in names {
             let is_ignored =
                 matches!(BindingState::of(&self.mirror.read().bindings, &name), BindingState::Ignored { .. });
-            let facts = if is_ignored { None } else { hub.member(&name).map(|member| self.facts_of(member)) };
+            let member = hub.member(&name).filter(|member| !is_ignored && !has_left(member, &hub));
+            let facts = member.map(|member| self.facts_of(member));
             if facts.as_ref() == cache.facts.get(&name) {
                 continue;
             }
@@ -110,6 +119,7 @@ impl Caches {
             mismatch,
             reachable,
             cordoned: member.spec.cordoned,
+            is_leaving: is_leaving(member),
             uploaded: uploaded && !is_ahead,
             api_level,
         }

@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use rollout_core::{
-    Map, MemberMap, ReceivedAlerts, RetainedStates, RolloutState, RunHistoryEntry, RunNumber, Sample, SampleKey,
-    Samples, Timestamp,
+    Map, MemberMap, ReceivedAlerts, RetainedRejections, RetainedStates, RolloutState, RunHistoryEntry, RunNumber,
+    Sample, SampleKey, Samples, Timestamp,
 };
 use serde::de::DeserializeOwned;
 use store::KeyChange;
@@ -133,6 +133,8 @@ pub(crate) struct Mirror {
     artifact_keys: BTreeSet<String>,
     /// The previous states that deleted rollouts left.
     pub retained: RetainedStates,
+    /// What deleted rollouts have rejected.
+    pub rejections: RetainedRejections,
     /// Samples by rollout UID.
     samples: BTreeMap<String, Samples>,
     /// The alerts received from Alertmanagers.
@@ -377,6 +379,10 @@ impl Mirror {
                     change.decode().map(|state| self.interner.intern_retained(state)),
                 );
                 // The release of the claims follows, and notifies the rollouts that may inherit the state.
+                Vec::new()
+            }
+            Some(Key::Rejections { uid }) => {
+                self.rejections.set(uid, change.decode());
                 Vec::new()
             }
             Some(Key::Sample { uid, key: series }) => self.apply_sample(uid, series, change.decode()),

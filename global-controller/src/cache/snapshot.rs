@@ -73,6 +73,8 @@ impl Caches {
             object.map_or(DesiredState::Deleted { generation: 0 }, |object| object.desired_with(&gates).clone());
         let (desired, hub_member) = self.with_hub_member(desired, uid, members);
         let dependencies = object.map(|object| self.dependencies(object, &gates)).unwrap_or_default();
+        // If the finalizer was removed by force or by an uninstallation, nobody has asked for a rollback.
+        let is_orphaned = object.is_none() || self.hub.read().is_orphaned(uid);
         let replaced = object.is_none() && self.is_replaced(uid);
         let mirror = self.mirror.read();
         let hub_name = &self.hub.hub_member_name;
@@ -100,6 +102,7 @@ impl Caches {
             claims: Claims {
                 held: claims::held_claims(&mirror, uid, desired.rollout().map(AsRef::as_ref), hub_name),
                 retained: claims::retained_states(&mirror, &state, desired.rollout().map(AsRef::as_ref)),
+                rejections: claims::retained_rejections(&mirror, desired.rollout().map(AsRef::as_ref)),
                 ..Claims::default()
             },
             actions,
@@ -113,6 +116,7 @@ impl Caches {
                 spec: object.map(|object| object.hash().clone()),
                 provenance: object.map(|object| object.provenance.clone()),
                 finalizer_removed,
+                is_orphaned,
                 replaced,
                 accepted: mirror.hub_record.accepted,
                 restored: restored
@@ -192,11 +196,13 @@ impl Caches {
         Dependencies { rollouts: rollouts.collect(), cycle }
     }
 
-    /// Returns true if a stored rollout is on hold as missing, and a rollout on the hub has its name or changes one of
+    /// Returns true if a stored rollout is deleted or on hold as missing, and a rollout on the hub has its name or changes one of
     /// its objects.
     fn is_replaced(&self, uid: &str) -> bool {
         let state = self.mirror.read().rollout(uid).map(|stored| stored.state.clone());
-        let Some(state) = state.filter(|state| state.header.missing_since.is_some()) else { return false };
+        let Some(state) = state.filter(|state| state.header.missing_since.is_some() || state.header.deleting) else {
+            return false;
+        };
         let targets = state.history.payloads.values().flat_map(targets_of).collect();
         let is_name_reused = self.hub.read().rollout(&state.header.name).is_some();
         is_name_reused || !self.hub.rollouts_targeting(&targets).is_empty()
@@ -236,6 +242,7 @@ impl Caches {
                 labels: BTreeMap::new(),
                 reachable: Reachability::Unreachable,
                 cordoned: false,
+                is_leaving: false,
                 uploaded: true,
                 api_level: crds::AGENT_API_LEVEL,
                 problem: None,

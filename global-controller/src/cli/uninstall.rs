@@ -1,20 +1,22 @@
 //! `global-controller uninstall`: cleans up after the controller has been removed.
 //!
 //! A deleted rollout has a finalizer that waits for the controller to withdraw its assignments. Without a controller,
-//! the deletion would hang forever. This command removes the finalizer from every rollout. Rollouts, members and
-//! workloads are otherwise unchanged.
+//! the deletion would hang forever. This command removes the finalizer from every rollout, and from the members that
+//! have it during a run. Rollouts, members and workloads are otherwise unchanged.
 //!
 //! The command does nothing while the controller's `StatefulSet` exists, because tools that ignore Helm's hook
 //! annotations run it during an installation.
 
+use std::fmt::Debug;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use crds::{ClusterScopeRollout, FINALIZER};
+use crds::{ClusterScopeRollout, FINALIZER, MemberCluster};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{ListParams, ObjectMeta, PartialObjectMeta, Patch, PatchParams};
-use kube::{Api, Client, ResourceExt as _};
+use kube::api::{ListParams, ObjectMeta, Patch, PatchParams};
+use kube::{Api, Client, Resource};
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
 /// Name of the controller's `StatefulSet`, and the value of its pods' name label.
@@ -35,7 +37,7 @@ pub struct Arguments {
     namespace: String,
 }
 
-/// Removes the controller's finalizer from all rollouts if the controller has been deleted.
+/// Removes the controller's finalizer from all rollouts and members if the controller has been deleted.
 ///
 /// # Errors
 ///
@@ -48,8 +50,10 @@ pub async fn run(Arguments { namespace }: Arguments) -> Result<()> {
         return Ok(());
     }
     wait_for_pods_to_exit(&kube_client, &namespace).await?;
-    let removed = remove_finalizers(&Api::all(kube_client)).await?;
+    let removed = remove_finalizers::<ClusterScopeRollout>(&Api::all(kube_client.clone()), "rollout").await?;
     println!("finalizer removed from {removed} rollouts");
+    let removed = remove_finalizers::<MemberCluster>(&Api::all(kube_client), "member").await?;
+    println!("finalizer removed from {removed} members");
     Ok(())
 }
 
@@ -75,14 +79,20 @@ async fn wait_for_pods_to_exit(kube_client: &Client, namespace: &str) -> Result<
     Ok(())
 }
 
-/// Removes the finalizer from all rollouts, including those that do not parse. Returns the number of rollouts changed.
-async fn remove_finalizers(rollouts: &Api<ClusterScopeRollout>) -> Result<usize> {
+/// Removes the finalizer from all objects of a kind, including those that do not parse. Returns the number changed.
+async fn remove_finalizers<K>(objects: &Api<K>, noun: &str) -> Result<usize>
+where
+    K: Resource + Clone + DeserializeOwned + Debug,
+{
     let mut removed = 0;
     let mut parameters = ListParams::default().limit(PAGE_SIZE);
     loop {
-        let page = rollouts.list_metadata(&parameters).await.context("failed to list rollouts")?;
-        for rollout in &page.items {
-            removed += usize::from(remove_finalizer(rollouts, rollout).await?);
+        let page = objects.list_metadata(&parameters).await.with_context(|| format!("failed to list {noun}s"))?;
+        for object in page.items {
+            let name = object.metadata.name.clone().unwrap_or_default();
+            let is_removed = remove_finalizer(objects, &name, object.metadata).await;
+            removed +=
+                usize::from(is_removed.with_context(|| format!("failed to remove the finalizer from {noun} {name}"))?);
         }
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => parameters = parameters.continue_token(&token),
@@ -91,27 +101,23 @@ async fn remove_finalizers(rollouts: &Api<ClusterScopeRollout>) -> Result<usize>
     }
 }
 
-async fn remove_finalizer(
-    rollouts: &Api<ClusterScopeRollout>,
-    rollout: &PartialObjectMeta<ClusterScopeRollout>,
-) -> Result<bool> {
-    let name = rollout.name_any();
-    let mut metadata = rollout.metadata.clone();
+async fn remove_finalizer<K>(objects: &Api<K>, name: &str, mut metadata: ObjectMeta) -> Result<bool>
+where
+    K: Resource + Clone + DeserializeOwned + Debug,
+{
     for _ in 0..MAX_ATTEMPTS {
         let Some(patch) = finalizer_removal_patch(&metadata) else { return Ok(false) };
-        match rollouts.patch_metadata(&name, &PatchParams::default(), &Patch::Merge(patch)).await {
+        match objects.patch_metadata(name, &PatchParams::default(), &Patch::Merge(patch)).await {
             Ok(_) => return Ok(true),
             Err(kube::Error::Api(status)) if status.code == 404 => return Ok(false),
             Err(kube::Error::Api(status)) if status.code == 409 => {
-                let Some(latest) = rollouts.get_metadata_opt(&name).await? else { return Ok(false) };
+                let Some(latest) = objects.get_metadata_opt(name).await? else { return Ok(false) };
                 metadata = latest.metadata;
             }
-            Err(error) => {
-                return Err(error).with_context(|| format!("failed to remove the finalizer from rollout {name}"));
-            }
+            Err(error) => return Err(error.into()),
         }
     }
-    bail!("failed to remove the finalizer from rollout {name}: too many conflicts")
+    bail!("too many conflicts")
 }
 
 /// Returns a patch that removes only the controller's finalizer, or `None` if the finalizer is absent.

@@ -27,7 +27,7 @@ fn page(items: &[Value], next: &str) -> Value {
 }
 
 async fn run_removal(hub: &FakeHub) -> Result<usize> {
-    remove_finalizers(&Api::all(hub.client())).await
+    remove_finalizers::<ClusterScopeRollout>(&Api::all(hub.client()), "rollout").await
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@
 //! that amount.
 //!
 //! If the same path with the suffix `.put` contains `["KEY", "VALUE"]`, one replica deletes the file and writes that value to
-//! the store.
+//! the store. If the path with the suffix `.delete` contains a prefix, one replica deletes its keys, and then the file.
 
 mod stage;
 
@@ -66,6 +66,7 @@ pub(crate) fn init(store: &Store) {
     let file = std::env::var_os(FAULT_FILE_ENV).map(PathBuf::from);
     if let Some(file) = &file {
         tokio::spawn(write_requested_values(store.clone(), file.with_added_extension("put")));
+        tokio::spawn(delete_requested_keys(store.clone(), file.with_added_extension("delete")));
         let file = file.display();
         tracing::warn!(%file, "{FAULT_FILE_ENV} is set: fault injection is enabled and this process may kill itself (for tests only)");
     }
@@ -86,6 +87,21 @@ async fn write_requested_values(store: Store, file: PathBuf) {
         {
             let outcome = store.txn(None, Vec::new(), vec![Op::Put { key, value: value.into() }]).await;
             tracing::warn!(text, ?outcome, "wrote a value as requested by the fault file");
+        }
+    }
+}
+
+async fn delete_requested_keys(store: Store, file: PathBuf) {
+    loop {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let Ok(prefix) = std::fs::read_to_string(&file) else { continue };
+        let Ok(page) = store.range(&prefix, None, 50).await else { continue };
+        if page.items.is_empty() {
+            let _ = std::fs::remove_file(&file);
+        } else {
+            let operations = page.items.into_iter().map(|item| Op::Delete { key: item.key }).collect();
+            let outcome = store.txn(None, Vec::new(), operations).await;
+            tracing::warn!(prefix, ?outcome, "deleted keys as requested by the fault file");
         }
     }
 }

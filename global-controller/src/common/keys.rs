@@ -26,6 +26,7 @@
 //! | `meta/claims` | no content; written with every change to claims, so that its revision orders them |
 //! | `claims/<uid>` | `ClaimsRecord`: the objects that the rollout may change, by member |
 //! | `retained/<uid>/<member>` | `RetainedState`: the previous state that a deleted rollout left |
+//! | `rejections/<uid>` | `Rejections`: the quarantine and the failures that a deleted rollout left |
 //! | `samples/<uid>/<metric>/<member>` | `Sample` of a metric |
 //! | `alerts/<fingerprint>` | an alert received from an Alertmanager, or under `lost-<time>` the record of dropped alerts |
 //! | `outbox/<uid>/<number>` | `OutboxRecord`: the undelivered notifications of a decision |
@@ -95,6 +96,7 @@ pub(crate) enum Key<'a> {
     ClaimsVersion,
     Claims { uid: &'a str },
     Retained { uid: &'a str, member: &'a str },
+    Rejections { uid: &'a str },
     Sample { uid: &'a str, key: SampleKey },
     Alert { fingerprint: &'a str },
     Outbox,
@@ -145,6 +147,7 @@ impl<'a> Key<'a> {
             ["meta", "claims"] => Self::ClaimsVersion,
             ["claims", uid] => Self::Claims { uid },
             ["retained", uid, member] => Self::Retained { uid, member },
+            ["rejections", uid] => Self::Rejections { uid },
             ["samples", uid, metric, member] => {
                 let member = (*member != NO_MEMBER).then(|| MemberName::from(*member));
                 Self::Sample { uid, key: SampleKey::new(metric, member.as_ref()) }
@@ -235,6 +238,10 @@ pub(crate) fn uploaded_assignment(member: &str, rollout: &str) -> String {
 
 pub(crate) fn claims(uid: &str) -> String {
     format!("claims/{uid}")
+}
+
+pub(crate) fn rejections(uid: &str) -> String {
+    format!("rejections/{uid}")
 }
 
 pub(crate) fn retained(uid: &str, member: &str) -> String {

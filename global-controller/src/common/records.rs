@@ -415,6 +415,8 @@ fn format_commands(decision: &Decision) -> Vec<String> {
         Command::DeleteUpload { member } => Some(format!("{member}: adopt")),
         Command::SetRetained { member, state: Some(_), .. } => Some(format!("{member}: retain the previous state")),
         Command::SetRetained { member, .. } => Some(format!("{member}: take over the retained previous state")),
+        Command::SetRejections { rejections: Some(_), .. } => Some("retain the rejections".to_owned()),
+        Command::SetRejections { .. } => Some("take over the retained rejections".to_owned()),
         Command::AcceptHub => Some("accept the restored hub".to_owned()),
         Command::Claim { members, targets, .. } => {
             Some(format!("{}: claim {}", format_names(members), format_names(targets)))

@@ -226,8 +226,9 @@ impl Commit<'_> {
 
     /// Returns the operations that write a decision's state and execute its commands.
     ///
-    /// Each member needs up to three. Including its conditions, the rest of the transaction has at most 16: the header (2),
-    /// the plan, the claims (3), the hub record (2), the history (6), the notifications and the decision record.
+    /// Each member needs up to three. Including its conditions, the rest of the transaction has at most 20: the header (2),
+    /// the plan, the claims (3), the hub record (2), the history (6), the rejections (4), the notifications and the decision
+    /// record.
     fn state_ops(&self, basis: &DecisionBasis, decision: &Decision) -> Result<Vec<Op>, Error> {
         let state = &decision.state;
         let mut operations = vec![put_compressed(keys::header(&self.uid), &HeaderRecord::of(state))?];
@@ -253,6 +254,13 @@ impl Commit<'_> {
                     let key = keys::retained(uid, member);
                     operations.push(match state {
                         Some(state) => put_compressed(key, state)?,
+                        None => Op::Delete { key },
+                    });
+                }
+                Command::SetRejections { uid, rejections } => {
+                    let key = keys::rejections(uid);
+                    operations.push(match rejections {
+                        Some(rejections) => put_compressed(key, rejections)?,
                         None => Op::Delete { key },
                     });
                 }
@@ -405,11 +413,14 @@ impl Commit<'_> {
     }
 }
 
-/// Deletes the previous states that no rollout has inherited in time (rule 51). The next call retries after a failure.
+/// Deletes the previous states that no rollout has inherited in time, and the surplus rejections (rule 51). The next call
+/// retries after a failure.
 pub(super) async fn delete_expired_states(store: &Store, mirror: &SharedMirror, term_fence: TermFence, now: Timestamp) {
     let retained = mirror.read().retained.clone();
-    let expired: Vec<Op> =
-        retained.expired(now).map(|(uid, member)| Op::Delete { key: keys::retained(uid, member) }).collect();
+    let rejections = mirror.read().rejections.clone();
+    let states = retained.expired(now).map(|(uid, member)| keys::retained(uid, member));
+    let surplus = rejections.surplus().into_iter().map(|uid| keys::rejections(uid));
+    let expired: Vec<Op> = states.chain(surplus).map(|key| Op::Delete { key }).collect();
     for batch in expired.chunks(DELETE_BATCH_SIZE) {
         if !matches!(store.txn(Some(term_fence), Vec::new(), batch.to_vec()).await, Ok(TxnOutcome::Committed { .. })) {
             return;

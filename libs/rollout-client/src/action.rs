@@ -154,6 +154,8 @@ impl ActionRequest<'_> {
             Self::Retry { .. } if status.queued_revision.is_none() => spec_revision(rollout).context(NO_PAYLOAD),
             // This action is not about a run, and a recreated rollout may have none.
             Self::AcceptHub => Ok(latest.or_else(|| spec_revision(rollout)).unwrap_or_else(|| Revision("none".into()))),
+            // An image that was rolled back in a deleted rollout can hold the first run.
+            Self::Resume { .. } if latest.is_none() => spec_revision(rollout).context(NO_PAYLOAD),
             _ => latest.with_context(|| format!("rollout {name} has no runs yet")),
         }
     }
@@ -162,7 +164,8 @@ impl ActionRequest<'_> {
     pub fn to_spec(self, rollout: &ClusterScopeRollout, seen_run: Option<i64>) -> Result<RolloutActionSpec> {
         let name = rollout.name_any();
         let status = rollout.status.clone().unwrap_or_default();
-        let needs_run = !matches!(self, Self::AcceptHub | Self::Expedite { .. });
+        let needs_run = !matches!(self, Self::AcceptHub | Self::Expedite { .. })
+            && !status.available_actions.contains(&self.kind());
         ensure!(status.run > 0 || !needs_run, "rollout {name} has no runs yet");
         let named = self.named_revision(rollout, &status)?;
         let run = match (seen_run, &named) {

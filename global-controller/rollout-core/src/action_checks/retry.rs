@@ -103,7 +103,7 @@ pub(crate) fn check_retry(
 
 /// Checks that a revision needs a retry, and that its rollback has ended.
 fn check_needs_retry(revision: &Revision, state: &RolloutState) -> Result<(), Rejection> {
-    if !state.needs_retry(revision) {
+    if !state.needs_retry(revision) && state.header.failed_clusters.count(revision) == 0 {
         let revision = revision.short();
         return Err(Rejection(format!(
             "Revision {revision} is not quarantined. Its run starts automatically once nothing blocks it."

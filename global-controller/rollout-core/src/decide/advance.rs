@@ -316,10 +316,15 @@ pub(super) fn mark_succeeded(draft: &mut Draft<'_>, id: RunId) {
         accept(draft, id);
     }
     draft.update_run(id, |run, _| {
+        let is_late_release = run.was_no_op() && run.effect == Effect::Changed && !run.admitted.is_empty();
         run.leave_stage();
-        // A cluster that joined after a no-op may have passed an analysis.
+        // A cluster that joined after a no-op may have passed an analysis. Its update gets a rollback window (rule 94).
         if let Some(acceptance) = &mut run.acceptance {
             acceptance.is_unmeasured &= run.gating.passed_at == Timestamp::EPOCH;
+            if is_late_release {
+                acceptance.at = now;
+                acceptance.has_late_release = true;
+            }
         }
         // A successor that had no stage left to enter has no gate yet. It takes that of the last stage with members.
         if run.gating.gate.is_none() {

@@ -8,6 +8,7 @@ use super::{build_assignment, delayed, release};
 use crate::analysis::Preflight;
 use crate::analysis::preflight::late_members::lacks_baseline;
 use crate::common::{MemberName, RunId, format};
+use crate::holds::rollback::may_fall_back_after_deletion;
 use crate::holds::{may_follow_spec, may_observe, may_update};
 use crate::model::{
     ContentId, Effect, EventKind, MemberPhase, MemberRecord, NoOpCheck, RollbackCheck, Run, UpdateStatus,
@@ -69,9 +70,12 @@ fn assign_observe(draft: &mut Draft<'_>, id: RunId) {
     let Some(view) = draft.run_view(id).filter(|view| view.rollout.tally.count(Group::Unobserved(id)) > 0) else {
         return;
     };
-    let Ok(rollout) = may_observe(view) else { return };
+    let is_paused = match may_observe(view) {
+        Ok(rollout) => rollout.paused && view.run.is_progressing(),
+        Err(_) if may_fall_back_after_deletion(view) => false,
+        Err(_) => return,
+    };
     let state = view.rollout.state;
-    let is_paused = rollout.paused && view.run.is_progressing();
     // A run that is paused from its start still observes its first step. Once it is under way, a pause stops that too.
     if is_paused && (view.run.step_number() > 1 || view.total().assigned > 0) {
         return;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::draft::Draft;
+use super::failures::remember_failure;
 use crate::analysis::baselines::HEALTHY_SECONDS;
 use crate::analysis::delayed::{
     find_baseline_fault, find_failing_members, find_passed_members, find_recovered_members,
@@ -24,6 +25,9 @@ pub(super) fn roll_back_for_retry(
         since,
         failed_after: (since - record.canary_since.or(record.assigned_at).unwrap_or(since)).as_secs(),
     });
+    for name in &members {
+        remember_failure(draft, id, name);
+    }
     let Some(evidence) = members.first().and_then(|name| failures.get(name)) else { return };
     let message = format!(
         "Rolling back {}: {evidence}. The revision is not rejected, because {doubt}. A cluster is updated again after {} of meeting the minimum.",
@@ -46,6 +50,9 @@ pub(super) fn track_delayed_members(draft: &mut Draft<'_>) {
 fn record_passes(draft: &mut Draft<'_>, id: RunId) {
     let passed = draft.run_view(id).map(find_passed_members).unwrap_or_default();
     let members = change_attempts(draft, passed, |record| record.attempt.passed());
+    if let Some(passed) = draft.state.find_run(id).map(|run| run.revision.clone()) {
+        draft.state.header.failed_clusters.forget(|revision, name| *revision == passed && members.contains(name));
+    }
     report_retries(draft, id, members, "MemberRetryPassed", "Second update passed the analysis on");
 }
 

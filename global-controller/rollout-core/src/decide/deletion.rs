@@ -1,19 +1,39 @@
-//! Deletes a rollout. A rollback in progress finishes first, and then all assignments are withdrawn. The withdrawal
-//! changes no workload and does not wait for unreachable members.
+//! Deletes a rollout. Its unfinished runs are rolled back, and then all assignments are withdrawn. The withdrawal
+//! changes no workload and does not wait for unreachable members (rule 34).
 
 use crds::{Intent, RolloutAssignmentSpec};
 
 use super::draft::Draft;
-use super::{build_assignment, claims, inherit, release};
+use super::{build_assignment, claims, inherit, reject, rejections, release};
 use crate::common::{MemberName, format};
-use crate::model::{Command, EventKind, MemberPhase};
+use crate::model::{Cause, Command, EventKind, MemberPhase, MemberRecord};
+use crate::planning::patience::FIX_PATIENCE;
 
-/// Records that the rollout is being deleted.
+/// Records that the rollout is being deleted, and rejects the runs that nothing would judge anymore.
 pub(super) fn begin_deletion(draft: &mut Draft<'_>) {
-    if !std::mem::replace(&mut draft.state.header.deleting, true) {
-        let message = deletion_message(draft);
-        draft.emit_event(EventKind::Normal, "Deleting", &message);
+    if std::mem::replace(&mut draft.state.header.deleting, true) {
+        return;
     }
+    let candidates = draft.state.active_runs().filter(|run| run.is_candidate());
+    let unfinished: Vec<_> = candidates.map(|run| run.id).collect();
+    if unfinished.is_empty() || !has_updates_to_undo(draft) {
+        let message = deletion_message(draft);
+        return draft.emit_event(EventKind::Normal, "Deleting", &message);
+    }
+    for id in unfinished {
+        reject::reject(draft, id, Cause::Revert, "the rollout was deleted");
+    }
+    let message =
+        "Rollout deleted in the middle of a run. The updated clusters roll back first, but a first installation stays.";
+    draft.emit_event(EventKind::Normal, "Deleting", message);
+}
+
+/// Returns whether the deletion takes any member back from a revision that is not accepted.
+fn has_updates_to_undo(draft: &Draft<'_>) -> bool {
+    let Draft { state, inputs, .. } = draft;
+    let has_way_back = |record: &MemberRecord| state.accepted_run().is_some() || !state.may_uninstall_unasked(record);
+    let mut members = state.members.iter().filter(|(name, _)| inputs.has_agent(name));
+    !inputs.hub.is_orphaned && members.any(|(_, record)| state.has_unaccepted_update(record) && has_way_back(record))
 }
 
 /// Withdraws all assignments. Releases the finalizer once the withdrawals are committed, and forgets each member when
@@ -76,6 +96,9 @@ fn withdraw_all(draft: &mut Draft<'_>) {
     };
     if !draft.state.header.finalizer_released && !draft.has_more && draft.state.members.keys().all(is_committed) {
         draft.state.header.finalizer_released = true;
+        // The rollbacks that continue get their full deadline again.
+        draft.discard_tally();
+        rejections::retain_rejections(draft);
         draft.push_command(Command::ReleaseFinalizer);
     }
 }
@@ -99,7 +122,9 @@ fn must_roll_back_first(draft: &Draft<'_>, name: &MemberName) -> bool {
     };
     let is_rollback = |assignment: &RolloutAssignmentSpec| assignment.intent == Intent::Rollback;
     let is_assigned = inputs.has_agent(name) && inputs.assignments.get(name).is_some_and(is_rollback);
-    is_assigned && since + run.rules.progress_deadline() > now
+    // The claims of this rollout keep the one that replaces it from starting, which may have the fix (rule 31).
+    let deadline = run.rules.progress_deadline();
+    is_assigned && since + if inputs.hub.replaced { deadline.min(FIX_PATIENCE) } else { deadline } > now
 }
 
 fn deletion_message(draft: &Draft<'_>) -> String {

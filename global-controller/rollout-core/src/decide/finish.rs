@@ -103,6 +103,7 @@ fn next_decision_time(draft: &mut Draft<'_>) -> Option<Timestamp> {
     ];
     for run in &state.runs {
         times.extend([run.phase.ends_at(), run.window_ends_at(), rollback::fallback_deadline(run)]);
+        times.push(rollback::yields_to_fix_at(view, run));
         if let Some(pause) = AnalysisRun::of_pause(run) {
             times.extend([Some(pause.grace_ends_at()), Some(pause.yields_at()), pause.next_watchdog_expiry(inputs)]);
         }

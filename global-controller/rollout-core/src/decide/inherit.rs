@@ -25,7 +25,7 @@ const MAX_RETAINED_TARGETS: usize = 100;
 pub(super) fn retain_previous_state(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     let Some(mut state) = state_to_retain(draft, name) else { return false };
     if draft.reserve_member(name) {
-        state.targets = draft.state.run().map(retained_targets).unwrap_or_default().into();
+        state.targets = draft.state.run().map(|run| retained_targets(&run.payload)).unwrap_or_default().into();
         let uid = draft.state.header.uid.clone();
         draft.push_command(Command::SetRetained { uid, member: name.clone(), state: Some(Box::new(state)) });
         if let Some(record) = draft.record_mut(name) {
@@ -35,9 +35,9 @@ pub(super) fn retain_previous_state(draft: &mut Draft<'_>, name: &MemberName) ->
     true
 }
 
-/// Returns the objects by which a successor finds the retained states of a run. Workloads take precedence.
-fn retained_targets(run: &Run) -> BTreeSet<Target> {
-    let Some(manifests) = run.payload.manifests() else { return targets_of(&run.payload).into_iter().collect() };
+/// Returns the objects by which a successor finds what a deleted rollout of a payload has left. Workloads take precedence.
+pub(super) fn retained_targets(payload: &crds::Payload) -> BTreeSet<Target> {
+    let Some(manifests) = payload.manifests() else { return targets_of(payload).into_iter().collect() };
     let (workloads, others): (Vec<_>, Vec<_>) = manifests.objects.iter().partition(|object| object.serves_requests());
     workloads.into_iter().chain(others).take(MAX_RETAINED_TARGETS).map(Target::of_object).collect()
 }

@@ -4,7 +4,7 @@
 use crds::{ReportOutcome, RollbackMode};
 
 use super::draft::Draft;
-use super::{build_assignment, delayed, reject};
+use super::{build_assignment, delayed, failures, reject};
 use crate::analysis::blame::{Blame, assign_blame};
 use crate::analysis::recheck::{self, RecheckResult};
 use crate::common::{MemberName, RunId, format};
@@ -97,6 +97,7 @@ pub(super) fn fail_member(draft: &mut Draft<'_>, id: RunId, name: &MemberName, e
         record.failed_in = Some(id);
         record.catch_up = record.catch_up.and(Some(CatchUp::Failed));
     });
+    failures::remember_failure(draft, id, name);
     build_assignment::roll_back(draft, id, name);
     let Some(run) = draft.state.find_run(id) else { return };
     let index = draft.inputs.stage_of(run, name, draft.state.members.get(name));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{IfMissing, ReportOutcome};
 
 use super::draft::Draft;
-use super::{advance, claims, inherit};
+use super::{advance, claims, failures, inherit};
 use crate::common::{MemberName, RunId, format};
 use crate::model::{
     ClusterContent, EventKind, Inputs, MemberPhase, MemberRecord, Rollout, RolloutState, Run, RunPhase, UpdateStatus,
@@ -34,6 +34,7 @@ pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<V
     // incremental.
     let is_stable = !skips_members && state.header.contested_with.is_empty();
     draft.state.plan = if plan == **before { Arc::clone(before) } else { Arc::new(plan) };
+    failures::follow_clusters(draft);
     draft.discard_tally();
 
     let admitted_counts: Vec<_> = draft.state.active_runs().map(|run| (run.id, run.admitted.len())).collect();
@@ -175,8 +176,9 @@ fn replace_lost_evidence(draft: &mut Draft<'_>, id: RunId) {
     let state = &draft.state;
     let Some(run) = state.find_run(id) else { return };
     // This also holds if no member is admitted.
-    let have_all_failed =
-        run.admitted.iter().all(|name| state.members.get(name).is_some_and(|record| record.failed_in == Some(id)));
+    let have_all_failed = run.admitted.iter().all(|name| {
+        state.members.get(name).is_some_and(|record| record.failed_in == Some(id)) || state.has_failed_before(run, name)
+    });
     // The failures of a recovered run are judged once its hold ends.
     let is_unjudged = state.header.rebuilt_at.is_some() && !run.admitted.is_empty();
     if !have_all_failed || is_unjudged || run.retry_requested_at.is_some() || draft.has_more {

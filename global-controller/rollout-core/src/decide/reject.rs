@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use crds::Revision;
 
 use super::draft::Draft;
+use super::failures;
 use crate::common::{RunId, format};
 use crate::model::{Cause, EventKind, Failure, RevisionEvent, RunPhase};
 
@@ -76,7 +77,8 @@ pub(super) fn quarantine(draft: &mut Draft<'_>, revision: &Revision) {
     }
     draft.state.record_event(revision, RevisionEvent::Failed);
     draft.state.header.revisions.release_holds(|held| held == revision);
-    draft.discard_tally();
+    // The quarantine covers all clusters, and one retry lifts it.
+    failures::forget_revision(draft, revision);
 }
 
 /// Makes the run that is accepted again ready for members to fall back to, and returns its revision.

@@ -2,8 +2,8 @@
 
 use crds::{CLUSTER_PLACEHOLDER, Intent, Payload, ReportOutcome, Revision};
 
-use super::build_assignment;
 use super::draft::Draft;
+use super::{build_assignment, failures};
 use crate::common::{MemberName, RunId, format};
 use crate::model::{Command, EventKind, Inputs, MemberPhase, RolloutState, RunPhase};
 use crate::waiting::PayloadDescription;
@@ -74,6 +74,7 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot
             let is_withdrawing =
                 draft.state.members.get(name).is_some_and(|record| record.phase == MemberPhase::Withdrawing);
             if !is_withdrawing && draft.reserve_member(name) {
+                failures::remember_before_release(draft, name);
                 remember_accepted_content(draft, name);
                 let id = draft.state.run().map_or(RunId::NONE, |run| run.id);
                 draft.update_record(id, name, |record| {
@@ -87,6 +88,7 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot
             }
         }
         None if draft.reserve_member(name) => {
+            failures::remember_before_release(draft, name);
             remember_accepted_content(draft, name);
             forget_member(draft, name);
         }

@@ -7,6 +7,7 @@ use super::draft::Draft;
 use crate::common::{MemberName, RunId, Timestamp, format};
 use crate::holds::may_update;
 use crate::model::{EventKind, RevisionEvent, RolloutState, Run, RunPhase};
+use crate::planning::patience::{FIX_PATIENCE, is_fix_waiting};
 use crate::progress::category::Category;
 use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Group;
@@ -51,6 +52,13 @@ pub(super) fn fallback_deadline(run: &Run) -> Option<Timestamp> {
     Some(failure.at + run.rules.progress_deadline())
 }
 
+/// Returns the time from which a later revision waits neither for the fallbacks of a run that is rolling back, nor for the
+/// other members if one is stuck (rule 31).
+pub(super) fn yields_to_fix_at(view: RolloutView<'_>, run: &Run) -> Option<Timestamp> {
+    let failure = run.failure.as_ref().filter(|_| run.phase == RunPhase::RollingBack)?;
+    is_fix_waiting(view.state, view.inputs).then_some(failure.at + FIX_PATIENCE)
+}
+
 /// Ends the rollback of a rejected run once no member makes progress, and completes it once no member is left.
 pub(super) fn end_rollbacks(draft: &mut Draft<'_>) {
     let inputs = draft.inputs;
@@ -60,7 +68,13 @@ pub(super) fn end_rollbacks(draft: &mut Draft<'_>) {
         return;
     }
     let view = draft.view();
-    if view.count_rollbacks(&RollbackCategory::IN_PROGRESS) > 0 {
+    let is_restoring = view.count_rollbacks(&RollbackCategory::IN_PROGRESS) > 0;
+    let is_stuck = view.count_rollbacks(&[RollbackCategory::Overdue]) > 0;
+    let yields = |run: &&Run| yields_to_fix_at(view, run).is_some_and(|at| at <= inputs.now);
+    if let Some(id) = view.state.runs.iter().find(yields).filter(|_| is_stuck || !is_restoring).map(|run| run.id) {
+        return end_rollback(draft, id);
+    }
+    if is_restoring {
         return;
     }
     let is_complete = view.count_rollbacks(&RollbackCategory::REMAINING) == 0;
@@ -110,8 +124,8 @@ fn is_falling_back(view: RolloutView<'_>, in_progress: &[Category]) -> bool {
 fn end_rollback(draft: &mut Draft<'_>, id: RunId) {
     let view = draft.view();
     let rolled_back = view.count_rollbacks(&[RollbackCategory::RolledBack]);
-    let remaining: Vec<MemberName> =
-        view.rollbacks(&RollbackCategory::REMAINING).map(|(_, name)| name.clone()).collect();
+    let remaining = view.rollbacks(&RollbackCategory::REMAINING).chain(view.rollbacks(&RollbackCategory::IN_PROGRESS));
+    let remaining: Vec<MemberName> = remaining.map(|(_, name)| name.clone()).collect();
     let Some(run) = draft.state.find_run_mut(id) else { return };
     run.phase = if remaining.is_empty() { RunPhase::RolledBack } else { RunPhase::Failed };
     run.finished_at.get_or_insert(draft.inputs.now);

@@ -28,8 +28,9 @@ pub(super) fn sync_window(draft: &mut Draft<'_>) {
     let inputs = draft.inputs;
     let now = inputs.now;
     let Some(rollout) = inputs.desired.rollout().filter(|_| inputs.hub.restored.is_none()) else { return };
-    // After a no-op, a rollback would change nothing either.
-    let Some(run) = draft.state.successful_run().filter(|run| !run.was_no_op()) else { return };
+    // After a no-op, a rollback would change nothing either, until a stage has changed a member.
+    let has_released = |run: &&Run| !run.was_no_op() || run.acceptance.is_some_and(|one| one.has_late_release);
+    let Some(run) = draft.state.successful_run().filter(has_released) else { return };
     // If v3 is queued when v2 succeeds, the spec already names v3. The window of v2 still opens, with that spec's
     // length.
     let is_opening = run.finished_at == Some(now) && run.window_ends_at().is_none();

@@ -1,15 +1,52 @@
 //! Explains why members still have a rejected revision (rule 30).
 
-use crate::common::{MemberName, ShortList};
-use crate::model::{Run, RunPhase};
+use std::collections::BTreeMap;
+
+use crate::common::{MemberName, ShortList, format};
+use crate::model::{Inputs, Payload, Rollout, RolloutState, Run, RunPhase};
 use crate::planning::image_holds::held_images;
+use crate::planning::patience::has_fix;
 use crate::planning::policy::policy_block;
 use crate::planning::untested::untested_content;
 use crate::progress::reports::{MemberProblem, member_problem, rollback_problems};
 use crate::progress::rollback::RollbackCategory;
-use crate::progress::view::RolloutView;
+use crate::progress::view::{RolloutView, RunView};
 use crate::target::rejected_revision;
 use crate::waiting::{PayloadDescription, WaitingOn};
+
+/// Returns whether the accepted run of a deleted rollout may update the members that have a rejected revision (rule 34).
+pub(crate) fn may_fall_back_after_deletion(view: RunView<'_>) -> bool {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let is_hub_current = inputs.hub_fresh && inputs.hub.restored.is_none();
+    let is_rolling_back = state.header.deleting && state.rolling_back_run().is_some();
+    is_rolling_back && is_hub_current && run.is_finished() && !run.is_catch_up_held()
+}
+
+/// Checks that each stage of a new run has a member on which its revision has not failed (rule 33). Any other could not pass.
+pub(super) fn check_failed_clusters(
+    payload: &Payload,
+    rollout: &Rollout,
+    members: &[MemberName],
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Result<(), WaitingOn> {
+    let failed = &state.header.failed_clusters;
+    if failed.count(&payload.revision) == 0 {
+        return Ok(());
+    }
+    let mut stages = BTreeMap::<usize, Vec<&MemberName>>::new();
+    for name in members {
+        stages.entry(rollout.pipeline.position_of(name, inputs.labels_of(name))).or_default().push(name);
+    }
+    let has_failed = |names: &&Vec<&MemberName>| names.iter().all(|name| failed.contains(&payload.revision, name));
+    let Some(names) = stages.values().find(has_failed) else { return Ok(()) };
+    Err(WaitingOn::NeedsRetry {
+        is_quarantined: false,
+        payload: PayloadDescription::of(&payload.revision, &payload.content),
+        cause: format!("the revision has failed on {} in an earlier run", format::named_clusters(names)),
+        member: names.first().copied().cloned(),
+    })
+}
 
 /// Returns the waiting reason for a run that is rolling back, if there is one.
 pub(crate) fn rollback_in_progress(view: RolloutView<'_>) -> Option<WaitingOn> {
@@ -20,18 +57,12 @@ pub(crate) fn rollback_in_progress(view: RolloutView<'_>) -> Option<WaitingOn> {
         view.rollback_problems(RollbackCategory::RollingBack).concat(view.rollback_problems(RollbackCategory::Overdue))
     });
     let rolled_back = view.count_rollbacks(&[RollbackCategory::RolledBack]);
-    // If v2 rolls back and the spec has v3, v3 runs next. That is not so if v3 waits for a user or is already accepted.
-    let desired = inputs.desired.rollout().and_then(|rollout| rollout.revision());
-    let has_next_revision = desired.is_some_and(|revision| {
-        let needs_user = state.needs_retry(revision) || state.header.revisions.held_by(revision).is_some();
-        !needs_user && state.accepted_revision() != Some(revision)
-    });
     Some(WaitingOn::Rollback {
         members,
         cause: run.describe_failure(),
         rolled_back,
         updated: view.rollback_total(),
-        has_next_revision,
+        has_next_revision: has_fix(state, inputs),
         held_images: held_images(state, inputs),
     })
 }

@@ -99,6 +99,9 @@ pub struct RestorePoint {
     /// Whether an update has become healthy, so that none of the earlier pods are left.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pods_replaced: bool,
+    /// Whether the manifests are known to have been installed in this state, so that restoring it does not uninstall them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_installed: bool,
     /// The containers whose images a rollback sets, because updates have assigned them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub containers: CopyOnWrite<BTreeSet<String>>,
@@ -109,7 +112,14 @@ pub struct RestorePoint {
 
 impl RestorePoint {
     pub(crate) fn new(state: PreviousState, updated: UpdateStatus) -> Self {
-        Self { state, updated, pods_replaced: false, containers: CopyOnWrite::default(), inherited: None }
+        Self {
+            state,
+            updated,
+            pods_replaced: false,
+            was_installed: false,
+            containers: CopyOnWrite::default(),
+            inherited: None,
+        }
     }
 }
 

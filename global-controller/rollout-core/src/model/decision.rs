@@ -7,7 +7,7 @@ use crds::{Fence, Reason, RolloutAssignmentSpec};
 use serde::Serialize;
 
 use crate::common::{MemberName, RunNumber, Timestamp};
-use crate::model::{Claim, ClaimTable, Inputs, RetainedState, RolloutState, Target};
+use crate::model::{Claim, ClaimTable, Inputs, Rejections, RetainedState, RolloutState, Target};
 
 /// An [`Inputs::batch_size`] whose decisions fit in one transaction of any store backend.
 pub const MIN_BATCH_SIZE: usize = 30;
@@ -69,6 +69,13 @@ pub enum Command {
         member: MemberName,
         /// The state to write, or `None` to delete it.
         state: Option<Box<RetainedState>>,
+    },
+    /// Writes or deletes the rejections that a deleted rollout left.
+    SetRejections {
+        /// The UID of the deleted rollout.
+        uid: String,
+        /// The rejections to write, or `None` to delete them.
+        rejections: Option<Arc<Rejections>>,
     },
     /// Deletes the assignment that a member uploaded for this rollout, because it has been adopted.
     DeleteUpload {
@@ -154,6 +161,7 @@ impl Inputs {
                 Command::SetRetained { uid, member, state } => {
                     self.claims.retained.set(uid, member, state.as_deref().cloned());
                 }
+                Command::SetRejections { uid, rejections } => self.claims.rejections.set(uid, rejections.clone()),
                 Command::DeleteUpload { member } => {
                     if let Some(recovery) = &mut self.recovery {
                         Arc::make_mut(recovery).assignments.remove(member);

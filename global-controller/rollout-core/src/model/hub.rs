@@ -9,6 +9,7 @@ use crate::common::{MemberMap, MemberName, Timestamp, format};
 use crate::model::{Dependencies, Policies, Problem, ProblemScope, Provenance};
 
 /// The state of the hub, other than the rollout object.
+#[allow(clippy::struct_excessive_bools)] // The flags are independent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HubInfo {
     /// The hash of the rollout's spec, or `None` if the object no longer exists.
@@ -17,6 +18,8 @@ pub struct HubInfo {
     pub provenance: Option<Provenance>,
     /// Whether the removal of the object's finalizer was observed, regardless of who removed it.
     pub finalizer_removed: bool,
+    /// Whether a deletion leaves the members as they are: it has `--cascade=orphan`, or has bypassed the finalizer.
+    pub is_orphaned: bool,
     /// Whether the object no longer exists, and another rollout has its name or changes one of its objects.
     pub replaced: bool,
     /// The number of times that an operator has accepted a restored hub. Each acceptance invalidates earlier
@@ -85,6 +88,8 @@ pub struct MemberInfo {
     pub reachable: Reachability,
     /// Whether the member is cordoned, which excludes it from new waves.
     pub cordoned: bool,
+    /// Whether the `MemberCluster` is being deleted, and waits for the rollouts to release it (rule 36).
+    pub is_leaving: bool,
     /// Whether the store knows the member's assignments. False only after a store loss or rewind, until the member
     /// uploads them.
     pub uploaded: bool,

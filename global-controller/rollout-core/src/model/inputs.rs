@@ -73,8 +73,8 @@ pub enum DesiredState {
         /// The object's `metadata.generation`.
         generation: i64,
     },
-    /// The object is being deleted. A rollback in progress finishes, then all assignments are withdrawn without
-    /// changing any other workload. This also applies to an object that no longer exists, until
+    /// The object is being deleted. Unfinished runs are rolled back, and then all assignments are withdrawn.
+    /// This also applies to an object that no longer exists, until
     /// [`super::RolloutState::is_fully_deleted`].
     Deleted {
         /// The object's `metadata.generation`.
@@ -196,8 +196,21 @@ impl Inputs {
 
     /// Returns whether the rollout selects a member. A spec that cannot be read may select any, and a deleted one none.
     pub(crate) fn is_selected(&self, member: &MemberName) -> bool {
+        if self.is_leaving(member) {
+            return false;
+        }
         let Some(rollout) = self.desired.rollout() else { return !self.desired.is_deleted() };
         rollout.targets.iter().any(|target| target == member) || rollout.matches(member, self.labels_of(member))
+    }
+
+    /// Returns whether the rollout selects a member that has a `MemberCluster`.
+    pub(crate) fn is_selected_member(&self, member: &MemberName) -> bool {
+        self.members.contains_key(member) && self.is_selected(member)
+    }
+
+    /// Returns whether a member's `MemberCluster` is being deleted, while its agent can still act.
+    pub(crate) fn is_leaving(&self, member: &MemberName) -> bool {
+        self.members.get(member).is_some_and(|info| info.is_leaving)
     }
 
     /// Returns a member's labels, which are empty if it has no `MemberCluster`.

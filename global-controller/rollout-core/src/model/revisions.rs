@@ -32,6 +32,9 @@ struct RevisionRecord {
     /// Whether the payload has ever passed all stages, so that it may have served for months.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     was_accepted: bool,
+    /// Whether only a deleted rollout has run the payload (rule 51).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_inherited: bool,
     /// The earlier payload whose rejection makes this one wait for `resume` (rule 57).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     held_by: Option<Revision>,
@@ -130,6 +133,7 @@ impl Revisions {
         let before = record.phase;
         record.phase = record.phase_after(event);
         record.was_accepted |= event == RevisionEvent::Accepted;
+        record.is_inherited &= matches!(record.phase, RevisionPhase::Quarantined(_));
         // The order decides which revision is later. If v2 runs again after v3, it becomes the later one: at its start
         // if clusters may still have it, and otherwise with its first assignment.
         let is_newest = match (event, before) {
@@ -174,7 +178,18 @@ impl Revisions {
 
     /// Returns whether no other revision has been on a cluster or was rejected, and this one is not accepted yet.
     pub(crate) fn is_first(&self, revision: &Revision) -> bool {
-        self.0.iter().all(|record| record.revision == *revision && !record.was_accepted)
+        self.0.iter().all(|record| record.is_inherited || (record.revision == *revision && !record.was_accepted))
+    }
+
+    /// Records that the quarantine of a revision comes from a deleted rollout.
+    pub(crate) fn mark_inherited(&mut self, revision: &Revision) {
+        let index = self.find_or_add(revision);
+        self.0[index].is_inherited = true;
+    }
+
+    /// Returns whether the quarantine of a revision comes from a deleted rollout.
+    pub(crate) fn is_inherited(&self, revision: &Revision) -> bool {
+        self.find(revision).is_some_and(|record| record.is_inherited)
     }
 
     /// Returns a revision whose phase contradicts the runs, because an event was not recorded.
@@ -193,7 +208,13 @@ impl Revisions {
             return index;
         }
         let revision = revision.clone();
-        self.0.push(RevisionRecord { revision, phase: RevisionPhase::Submitted, was_accepted: false, held_by: None });
+        self.0.push(RevisionRecord {
+            revision,
+            phase: RevisionPhase::Submitted,
+            was_accepted: false,
+            is_inherited: false,
+            held_by: None,
+        });
         self.0.len() - 1
     }
 

@@ -67,6 +67,13 @@ impl RolledBackImages {
         }
     }
 
+    /// Adds the images that a deleted rollout has recorded for these revisions.
+    pub(crate) fn inherit(&mut self, deleted: &Self, revisions: &BTreeSet<&Revision>) {
+        for entry in deleted.0.iter().filter(|entry| revisions.contains(&entry.revision)) {
+            self.push(entry.clone());
+        }
+    }
+
     /// Returns the rolled-back images of `payload` that `accepted` does not have, the most recent rollback last.
     pub(crate) fn find(&self, payload: &Payload, accepted: Option<&Payload>) -> Vec<RolledBackImage> {
         if self.0.is_empty() {

@@ -139,6 +139,9 @@ pub struct Acceptance {
     /// Whether the revision was accepted although no analysis had passed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unmeasured: bool,
+    /// Whether the revision was accepted as a no-op, and a stage has since changed a member (rule 94).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_late_release: bool,
 }
 
 /// The gate of a run, and the times from which its measurements count.
@@ -264,7 +267,7 @@ pub enum Cause {
     Unattributed(QueryEvidence),
     /// This user aborted the run or rolled it back.
     User(String),
-    /// The spec returned to the accepted revision. This is not a failure, so nothing is quarantined (rule 52).
+    /// The spec returned to the accepted revision, or the rollout was deleted. Nothing is quarantined (rules 34 and 52).
     Revert,
 }
 
@@ -479,7 +482,7 @@ impl Run {
 
     /// Returns whether the run was accepted as a no-op, and has changed no member since. It cannot be rolled back (rule 94).
     pub(crate) fn has_released_nothing(&self) -> bool {
-        self.is_accepted() && self.was_no_op() && self.effect != Effect::Changed
+        self.was_no_op() && self.effect != Effect::Changed && self.acceptance.is_some_and(|one| !one.has_late_release)
     }
 
     /// Returns whether a member can have untested content in a stage that has passed. Otherwise the stages alone decide.

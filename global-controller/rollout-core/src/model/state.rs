@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use crate::common::run_id::UNKNOWN_GENERATION;
 use crate::common::{MemberMap, MemberName, RolloutName, RunId, RunNumber, StageName, Timestamp};
 use crate::model::{
-    ActionLog, Alerts, Attempt, Cause, History, Inputs, MemberPhase, MemberRecord, Prerequisites, RevisionEvent,
-    RevisionOrigin, RevisionPhase, Revisions, RolledBackImages, Run, RunPhase, SeenSpec,
+    ActionLog, Alerts, Attempt, Cause, FailedClusters, History, Inputs, MemberPhase, MemberRecord, Prerequisites,
+    RevisionEvent, RevisionOrigin, RevisionPhase, Revisions, RolledBackImages, Run, RunPhase, SeenSpec,
 };
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
@@ -61,6 +61,12 @@ pub struct Header {
     /// The images that users have rolled back (rule 57).
     #[serde(skip_serializing_if = "crate::common::is_default")]
     pub rolled_back_images: RolledBackImages,
+    /// The clusters on which a revision has failed without being quarantined (rule 33).
+    #[serde(skip_serializing_if = "FailedClusters::is_empty")]
+    pub failed_clusters: FailedClusters,
+    /// The UIDs of the deleted rollouts whose rejections are copied, but still list this rollout's clusters (rule 51).
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub inherited_from: BTreeSet<String>,
     /// Whether the records were ever rebuilt after a store loss. Only then can a member that has never reported have a revision.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_lost_store: bool,
@@ -304,16 +310,30 @@ impl RolloutState {
         self.plan.iter().filter(|name| predicate(self.phase_in(run, name))).collect()
     }
 
-    /// Returns the planned members that roll back in a run because it or they failed.
+    /// Returns whether a member gets the revision of a run only after a retry, because it has failed with it (rule 33).
+    pub(crate) fn has_failed_with(&self, run: &Run, name: &MemberName) -> bool {
+        self.members.get(name).is_some_and(|record| run.has_given_up_on(record)) || self.has_failed_before(run, name)
+    }
+
+    /// Returns whether a member has failed with the revision of a run in an earlier run, or before it was released.
+    pub(crate) fn has_failed_before(&self, run: &Run, name: &MemberName) -> bool {
+        // The record knows better if the member has the revision, or is between its two attempts (rule 93).
+        let is_known = |record: &MemberRecord| {
+            record.content.revision() == Some(&run.revision)
+                || record.failed_in == Some(run.id)
+                || run.attempt_of(record).has_failed_once()
+        };
+        self.header.failed_clusters.contains(&run.revision, name) && !self.members.get(name).is_some_and(is_known)
+    }
+
+    /// Returns the planned members that roll back in a run because it failed, or that have failed with its revision.
     pub(crate) fn failed_members(&self, run: &Run) -> Vec<&MemberName> {
         if run.is_rolled_back() {
             return self.members_in(run, MemberPhase::is_rollback_assigned);
         }
         // A cluster also rolls back to remove an abandoned pod canary, which is no failure (rule 89).
-        let mut members = self.members_in(run, |phase| phase.is_rollback_assigned() || phase == MemberPhase::Observing);
-        members.retain(|name| {
-            self.members.get(*name).is_some_and(|record| record.run == run.id && run.has_given_up_on(record))
-        });
+        let mut members = self.members_in(run, |phase| !phase.is_assigned());
+        members.retain(|name| self.has_failed_with(run, name));
         members
     }
 
@@ -431,6 +451,35 @@ impl RolloutState {
         record.content.revisions().any(|revision| self.revision_phase(revision).is_untrusted())
             || record.phase.has_pending_rollback()
             || record.is_unproven()
+    }
+
+    /// Returns whether a member has an update without a verdict, or a rejected one, that a rollback would change.
+    pub(crate) fn has_unaccepted_update(&self, record: &MemberRecord) -> bool {
+        let matched = record.previous().and_then(|previous| previous.matched_revision.as_ref());
+        let is_unaccepted = |revision| self.revision_phase(revision).is_untrusted() && Some(revision) != matched;
+        !record.is_at_previous() && record.content.revisions().any(is_unaccepted)
+    }
+
+    /// Returns whether a rollback may uninstall a member's manifests although their revision has not failed.
+    ///
+    /// If the first revision serves on dev and waits for an approval, deleting the rollout must not delete that service.
+    pub(crate) fn may_uninstall_unasked(&self, record: &MemberRecord) -> bool {
+        let has_manifests = self.run().is_some_and(|run| run.payload.manifests().is_some());
+        let has_failed = record.content.revision().is_some_and(|one| self.header.revisions.is_quarantined(one));
+        let point = record.restore_point.as_ref();
+        has_manifests
+            && !has_failed
+            && point.is_some_and(|point| !point.was_installed && point.state.revision.is_none())
+    }
+
+    /// Returns whether a member's `MemberCluster` must outlast its deletion, so that its agent can still be told to roll
+    /// back and to stop repairing drift (rule 36).
+    pub fn needs_agent(&self, name: &MemberName) -> bool {
+        self.members.get(name).is_some_and(|record| {
+            record.phase.has_pending_rollback()
+                || self.has_unaccepted_update(record)
+                || !self.runs.iter().all(Run::is_finished)
+        })
     }
 
     /// Returns the revision that matters most among those that a member may have: a rejected one, or else the oldest without a

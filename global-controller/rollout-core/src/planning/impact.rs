@@ -80,14 +80,24 @@ fn concerns_member(desired: &DesiredState, name: &MemberName, info: &MemberInfo)
 /// Returns the impact of a change to a member, supposing that the rollout selects it or has a record of it.
 fn impact_if_involved(state: &RolloutState, desired: &DesiredState, before: &MemberInfo, after: &MemberInfo) -> Impact {
     // The pattern has no `..`, so that a new field does not compile until it has an impact.
-    let MemberInfo { labels, annotations, reachable, cordoned, uploaded, api_level, problem, binding, mismatch } =
-        before;
+    let MemberInfo {
+        labels,
+        annotations,
+        reachable,
+        cordoned,
+        is_leaving,
+        uploaded,
+        api_level,
+        problem,
+        binding,
+        mismatch,
+    } = before;
     let mut changed_keys =
         labels.keys().chain(after.labels.keys()).filter(|key| labels.get(*key) != after.labels.get(*key));
     // Without a valid spec, it is unknown which labels it reads.
     let is_read = |key: &String| desired.rollout().is_none_or(|rollout| reads_label(state, rollout, key));
-    let changes_eligibility = (cordoned, uploaded, api_level, binding)
-        != (&after.cordoned, &after.uploaded, &after.api_level, &after.binding);
+    let changes_eligibility = (cordoned, is_leaving, uploaded, api_level, binding)
+        != (&after.cordoned, &after.is_leaving, &after.uploaded, &after.api_level, &after.binding);
     let changes_variable = *annotations != after.annotations
         && annotations_read(state, desired).iter().any(|key| annotations.get(key) != after.annotations.get(key));
     if changes_eligibility || changes_variable || changed_keys.any(is_read) {

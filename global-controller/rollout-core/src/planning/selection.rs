@@ -13,7 +13,7 @@ pub struct MemberSelection {
     /// The members in update order. Each stage has its named members in list order, and then its label-selected members
     /// by name or by `rolloutStrategy.order`.
     pub members: Vec<MemberName>,
-    /// The named members that have no `MemberCluster`.
+    /// The named members that have no `MemberCluster`, or one that is being deleted.
     pub missing: Vec<MemberName>,
 }
 
@@ -28,7 +28,8 @@ pub(crate) fn select_members_for(
     rollout: &Rollout,
     members: &MemberMap<MemberInfo>,
 ) -> MemberSelection {
-    let missing = rollout.targets.iter().filter(|name| !members.contains_key(*name)).cloned().collect();
+    let is_missing = |name: &&MemberName| members.get(*name).is_none_or(|info| info.is_leaving);
+    let missing = rollout.targets.iter().filter(is_missing).cloned().collect();
     let named: BTreeSet<&MemberName> = rollout.targets.iter().collect();
     // A rollout without selectors does not scan the fleet.
     let by_label = rollout.selectors.first().into_iter().flat_map(|_| {
@@ -37,6 +38,7 @@ pub(crate) fn select_members_for(
         })
     });
     let selected = rollout.targets.iter().filter_map(|name| members.get_key_value(name)).chain(by_label);
+    let selected = selected.filter(|(_, info)| !info.is_leaving);
     MemberSelection { members: order_members(pipeline, &named, selected), missing }
 }
 

@@ -79,8 +79,10 @@ pub(crate) fn admit(run: &mut Run, size: usize, plan: &[MemberName], state: &Rol
     waiting.sort_by_cached_key(|name| {
         let is_unavailable = run.is_retesting() && !inputs.is_available(name);
         let is_unassigned = state.phase_in(run, name).is_unassigned();
+        // A member that has failed with the revision is not updated, so it must not take the place of a canary.
+        let is_useless = (state.has_failed_before(run, name), !is_evidence(run, name, state, inputs));
         // `false` sorts first.
-        (!is_evidence(run, name, state, inputs), is_unavailable, is_unassigned, !is_canary(state, &run.pipeline, name))
+        (is_useless, is_unavailable, is_unassigned, !is_canary(state, &run.pipeline, name))
     });
     let canaries = find_missing_canaries(run, waiting.iter().copied(), state, inputs);
     waiting.sort_by_key(|name| !canaries.contains(name));

@@ -87,7 +87,8 @@ pub(crate) fn needs_steps(run: &Run, name: &MemberName, index: usize, state: &Ro
         return false;
     }
     let is_retried = run.is_accepted() && run.retry_requested_at.is_some();
-    if !is_retried && state.members.get(name).is_some_and(|record| record.failed_in == Some(run.id)) {
+    let has_failed = state.members.get(name).is_some_and(|record| record.failed_in == Some(run.id));
+    if !is_retried && (has_failed || state.has_failed_before(run, name)) {
         // `maxFailures` covers such a member, but a repeat of the accepted revision fails with its canaries.
         return run.admitted.contains(name) && run.is_accepted() && run.stage_at(index).is_repeated;
     }

@@ -100,6 +100,7 @@ fn minimal_inputs(members: &[MemberName], inputs: &Inputs) -> Inputs {
         labels: info.labels.clone(),
         reachable: Reachability::Reachable,
         cordoned: false,
+        is_leaving: false,
         uploaded: true,
         api_level: info.api_level,
         problem: None,

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::common::{RunId, RunNumber, StageName, Timestamp};
 use crate::gate::QueryEvidence;
 use crate::model::{
-    Acceptance, Cause, ContentId, ContentProgress, Coverage, Effect, Failure, Inputs, Payload, Pipeline, Revisions,
-    RolledBackImages, RolloutState, Run, RunPhase, Stage, strategy_key,
+    Acceptance, Cause, ContentId, ContentProgress, Coverage, Effect, FailedClusters, Failure, Inputs, Payload,
+    Pipeline, Revisions, RolledBackImages, RolloutState, Run, RunPhase, Stage, strategy_key,
 };
 
 /// The format of the store's records and of the checkpoint. Raise it when an earlier release would misread what this one
@@ -23,6 +23,8 @@ pub const RECORD_FORMAT: u32 = 3;
 /// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64
 /// KiB. Content that is omitted goes through the steps again.
 const MAX_CONTENTS: usize = 40;
+/// The maximum size of the failed clusters: about 60. The agents of selected members also report their failures again.
+const MAX_FAILED_CLUSTERS_BYTES: usize = 3 * 1024;
 
 /// The fields are those of [`Header`](crate::model::Header), unless they are described.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -35,6 +37,8 @@ pub(crate) struct Checkpoint {
     pub revisions: Revisions,
     #[serde(skip_serializing_if = "crate::common::is_default")]
     pub rolled_back_images: RolledBackImages,
+    #[serde(skip_serializing_if = "FailedClusters::is_empty")]
+    pub failed_clusters: FailedClusters,
 }
 
 /// What remains of a run. The fields are those of [`Run`], unless they are described.
@@ -94,6 +98,7 @@ impl Checkpoint {
             runs: state.runs.iter().map(SavedRun::of).collect(),
             revisions: header.revisions.clone(),
             rolled_back_images: header.rolled_back_images.clone(),
+            failed_clusters: header.failed_clusters.truncated(MAX_FAILED_CLUSTERS_BYTES),
         };
         serde_json::to_string(&checkpoint).unwrap_or_default()
     }

@@ -10,6 +10,7 @@ use crate::action_checks::{
     check_rollback,
 };
 use crate::analysis::GateEvaluation;
+use crate::common::RunNumber;
 use crate::model::Run;
 use crate::planning::next_run::queued_revision;
 use crate::progress::view::RolloutView;
@@ -78,6 +79,8 @@ impl<'a> AvailableActions<'a> {
                 Some(run) => run.available_actions.clone(),
                 None => self.of_run(latest, None),
             };
+        } else if state.header.revisions.holds().next().is_some() {
+            actions = self.keep_allowed(vec![ActionKind::Resume]);
         }
         // If v2 is quarantined, v3 has succeeded and the spec returns to v2, then v2 is what a user retries.
         if queued_revision(state, inputs).is_none()
@@ -121,8 +124,8 @@ fn list_revision_actions(revision: &Revision, gate: Option<&GateEvaluation>, vie
     if check_expedite(revision, gate, state, inputs).is_ok() {
         actions.push(ActionKind::Expedite);
     }
-    // A retry must also name a run.
-    if state.run().is_some()
+    // A retry must name a run, unless none has started.
+    if (state.run().is_some() || state.header.runs_started == RunNumber::NONE)
         && let Ok(spec) = RetrySpec::of(inputs)
         && spec.check_wanted(revision, state, inputs).is_ok()
         && check_retry(revision, spec, gate, view).is_ok()

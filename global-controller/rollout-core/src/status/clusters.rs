@@ -339,6 +339,9 @@ fn partial_message(view: &StatusView<'_>, name: &MemberName) -> String {
 
 /// Returns the message for a member that has rolled back. Members that are still rolling back are already listed.
 fn rolled_back_message(view: &StatusView<'_>, name: &MemberName) -> String {
+    if let Some(run) = view.state().live_runs().rfind(|run| view.state().has_failed_before(run, name)) {
+        return format!("Revision {} has failed on this cluster before, and needs a retry", run.revision.short());
+    }
     let images = view.state().members.get(name).and_then(MemberRecord::previous).map(|previous| &previous.images);
     let images: Vec<String> =
         images.into_iter().flat_map(|images| images.iter()).map(|(name, image)| format!("{name}={image}")).collect();

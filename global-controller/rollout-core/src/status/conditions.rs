@@ -101,7 +101,6 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
         categories.iter().flat_map(|category| latest.members(*category)).cloned().collect()
     };
     let failed = view.failed_members();
-    let healthy = view.state().plan.len() - failed.len();
     let unhealthy =
         names(&[Category::UnhealthyTooLong, Category::Unhealthy, Category::WorkloadMissing, Category::Rejected]);
     if !unhealthy.is_empty() {
@@ -127,7 +126,7 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
     let partial = format::partial_suffix(&view.partial_members());
     let text = format!(
         "Rollout succeeded: {} healthy{partial}{}",
-        format::clusters(healthy),
+        format::clusters(latest.total().healthy),
         format::tolerated_suffix(&failed)
     );
     condition("Ready", Some(true), "Succeeded", &text)
@@ -207,6 +206,10 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
                 format::clusters(run.failures()),
                 run.stages.iter().filter(|stage| stage.failures > 0).map(StageProgress::failure_limit).sum::<usize>()
             );
+            condition("Degraded", Some(true), "MembersFailed", &text)
+        }
+        _ if failed.iter().any(|name| state.has_failed_before(run, name)) => {
+            let text = format!("Revision {revision} has failed on {} before", format::named_clusters(&failed));
             condition("Degraded", Some(true), "MembersFailed", &text)
         }
         _ if !drifted.is_empty() => {

@@ -51,7 +51,8 @@ pub fn inputs(fleet: &Fleet, state: &State, now: Timestamp) -> Inputs {
         gates: Arc::new(GateSettings { when_unconfigured: GateMode::TimerOnly, ..GateSettings::default() }),
         hub_fresh: true,
         leading_since: state.leader.judging_since,
-        hub: HubInfo::default(),
+        // Only such a deletion leaves previous states to the next rollout.
+        hub: HubInfo { is_orphaned: true, ..HubInfo::default() },
         recovery: None,
     }
 }
@@ -65,6 +66,7 @@ fn facts(reachable: Reachability, in_prod: bool) -> MemberInfo {
         labels: BTreeMap::from([("env".to_owned(), env.to_owned())]),
         reachable,
         cordoned: false,
+        is_leaving: false,
         uploaded: true,
         api_level: crds::AGENT_API_LEVEL,
         problem: None,
@@ -251,6 +253,7 @@ fn store_after(fleet: &Fleet, before: &StoreContents, decision: &Decision) -> Sh
             Command::SetRetained { uid, member, state } => {
                 after.claims.retained.set(uid, member, state.as_deref().cloned());
             }
+            Command::SetRejections { uid, rejections } => after.claims.rejections.set(uid, rejections.clone()),
             Command::DeleteUpload { .. }
             | Command::AcceptHub
             | Command::EmitEvent { .. }

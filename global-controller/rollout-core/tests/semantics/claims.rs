@@ -231,6 +231,7 @@ fn fleet(names: &[&str]) -> MemberMap<MemberInfo> {
         labels: BTreeMap::new(),
         reachable,
         cordoned: false,
+        is_leaving: false,
         uploaded: true,
         api_level: crds::AGENT_API_LEVEL,
         problem: None,

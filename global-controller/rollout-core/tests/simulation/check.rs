@@ -46,6 +46,7 @@ impl Simulation {
                 Command::Claim { .. }
                 | Command::Release { .. }
                 | Command::SetRetained { .. }
+                | Command::SetRejections { .. }
                 | Command::DeleteUpload { .. }
                 | Command::AcceptHub
                 | Command::EmitEvent { .. }

@@ -95,6 +95,7 @@ impl Simulation {
                 Command::SetRetained { uid, member, state } => {
                     claims.retained.set(uid, member, state.as_deref().cloned());
                 }
+                Command::SetRejections { uid, rejections } => claims.rejections.set(uid, rejections.clone()),
                 Command::Assign { .. }
                 | Command::DeleteUpload { .. }
                 | Command::AcceptHub

@@ -7,10 +7,13 @@ use super::{Simulation, Spec};
 
 /// The hub's state, as far as it is needed to detect a restore.
 #[derive(Clone, Default)]
+#[allow(clippy::struct_excessive_bools)] // The flags are independent of each other.
 pub struct Hub {
     pub spec: SpecHash,
     pub gone: bool,
     pub finalizer_released: bool,
+    /// Whether a deletion has `--cascade=orphan`.
+    pub is_orphaned: bool,
     /// Whether another rollout has the name or the workload of the absent one.
     pub replaced: bool,
     pub accepted: u64,
@@ -30,6 +33,7 @@ impl Hub {
             spec,
             gone,
             finalizer_released,
+            is_orphaned,
             replaced,
             accepted,
             restored,
@@ -44,6 +48,7 @@ impl Hub {
             dependencies: dependencies.clone(),
             spec: (!gone).then(|| spec.clone()),
             finalizer_removed: *finalizer_released,
+            is_orphaned: *is_orphaned || *gone,
             replaced: *replaced,
             accepted: *accepted,
             restored: restored

@@ -188,11 +188,17 @@ impl Simulation {
         }
     }
 
-    /// Deletes the rollout and creates it again with a new UID. No agent acts in between, except to finish a rollback.
-    /// Returns false and changes nothing if the deleted rollout would keep a claim.
+    /// Deletes the rollout with `--cascade=orphan`.
+    pub fn orphan(&mut self) {
+        self.deleted = true;
+        self.hub.is_orphaned = true;
+    }
+
+    /// Deletes the rollout with `--cascade=orphan`, and creates it again with a new UID. No agent acts in between, except to
+    /// finish a rollback. Returns false and changes nothing if the deleted rollout would keep a claim.
     pub fn recreate(&mut self) -> bool {
         let mut next = self.clone();
-        next.deleted = true;
+        next.orphan();
         if next.state.rolling_back_run().is_some() {
             next.run_to_completion();
         }
@@ -206,6 +212,7 @@ impl Simulation {
             return false;
         }
         next.spec.recreations += 1;
+        next.hub.is_orphaned = false;
         next.edit(|spec| spec.generation = 0);
         *self = Self {
             deleted: false,
@@ -230,6 +237,7 @@ impl Simulation {
             labels,
             reachable: Reachability::Reachable,
             cordoned: false,
+            is_leaving: false,
             uploaded: true,
             api_level: crds::AGENT_API_LEVEL,
             problem: None,
@@ -245,6 +253,13 @@ impl Simulation {
     pub fn set_label(&mut self, member: &str, key: &str, value: &str) {
         if let Some(facts) = self.members.get_mut(member) {
             facts.labels.insert(key.to_owned(), value.to_owned());
+        }
+    }
+
+    /// Deletes a `MemberCluster` that has the controller's finalizer.
+    pub fn begin_member_deletion(&mut self, member: &str) {
+        if let Some(facts) = self.members.get_mut(member) {
+            facts.is_leaving = true;
         }
     }
 
@@ -400,6 +415,7 @@ impl Simulation {
                 Command::Claim { .. }
                 | Command::Release { .. }
                 | Command::SetRetained { .. }
+                | Command::SetRejections { .. }
                 | Command::EmitEvent { .. }
                 | Command::ReleaseFinalizer => {}
             }

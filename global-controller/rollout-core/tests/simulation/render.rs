@@ -49,6 +49,8 @@ pub fn format_command(command: &Command) -> String {
             format!("Retain {member}: previous {}", previous_text(&state.previous))
         }
         Command::SetRetained { member, .. } => format!("Inherit {member}"),
+        Command::SetRejections { rejections: Some(_), .. } => "RetainRejections".to_owned(),
+        Command::SetRejections { .. } => "DeleteRejections".to_owned(),
         Command::AcceptHub => "AcceptHub".to_owned(),
         Command::DeleteUpload { member } => format!("DeleteUpload {member}"),
         Command::Claim { members, targets, .. } => format_claims("Claim", members, targets),

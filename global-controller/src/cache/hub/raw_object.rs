@@ -154,6 +154,12 @@ impl RawObject {
         Ok(Self { metadata, labels_problem, finalizers, size, provenance, spec, status })
     }
 
+    /// Returns whether the object is being deleted with `--cascade=orphan`.
+    pub fn is_orphaned(&self) -> bool {
+        let mut finalizers = self.metadata.finalizers.iter().flatten();
+        self.metadata.deletion_timestamp.is_some() && finalizers.any(|name| name == "orphan")
+    }
+
     /// Returns the metadata without labels, annotations and finalizers, for kinds other than `MemberCluster`.
     pub fn identity(&self) -> ObjectMeta {
         ObjectMeta { labels: None, annotations: None, finalizers: None, ..self.metadata.clone() }

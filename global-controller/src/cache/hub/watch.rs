@@ -197,6 +197,12 @@ impl HubWatcher<'_> {
     async fn read_object<K: CachedKind>(&self, json: String, source: Source) -> Result<(RawObject, Option<K>)> {
         let bytes = json.len();
         let item = run_sized(bytes, move || RawObject::from_json(&json)).await?;
+        if item.is_orphaned() {
+            self.hub.update(|cache| {
+                cache.record_orphan(item.metadata.uid.clone().unwrap_or_default(), Instant::now());
+                Vec::new()
+            });
+        }
         let name = item.metadata.name.clone().unwrap_or_default();
         let cached = K::get_cached(&self.hub.read(), &name);
         let read = move || {

@@ -74,6 +74,7 @@ fn decode_and_encode(parsed: &Key<'_>, key: &str, value: &[u8]) -> Option<Value>
         Key::Enrollment { .. } => convert::<records::EnrollmentRecord>,
         Key::UploadedAssignment { .. } => convert::<RolloutAssignment>,
         Key::Claims { .. } => convert::<records::ClaimsRecord>,
+        Key::Rejections { .. } => convert::<rollout_core::Rejections>,
         Key::Retained { .. } => convert::<RetainedState>,
         Key::Sample { .. } => convert::<Sample>,
         Key::Alert { .. } => convert::<ReceivedAlert>,

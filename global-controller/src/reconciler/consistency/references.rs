@@ -147,6 +147,7 @@ impl StoreIndex {
                 parse::<Sample>(name, value)?;
                 self.uids_with_samples.insert(uid.to_owned());
             }
+            Key::Rejections { .. } => drop(parse::<rollout_core::Rejections>(name, value)?),
             Key::Retained { .. } => drop(parse::<rollout_core::RetainedState>(name, value)?),
             Key::Alert { .. } => drop(parse::<ReceivedAlert>(name, value)?),
             Key::Outbox => drop(parse::<OutboxRecord>(name, value)?),

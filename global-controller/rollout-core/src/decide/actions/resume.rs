@@ -20,7 +20,12 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
     let named = RunNumber::new(action.spec.run);
     // After a store loss, recovery may have found only the run's number. There is then no revision to check, and an
     // action that names this number is accepted.
-    if draft.state.run().is_some() || latest != named {
+    if latest == RunNumber::NONE
+        && let Some((held, _)) = draft.state.header.revisions.holds().next()
+    {
+        // An image that was rolled back in a deleted rollout keeps the first run from starting (rule 51).
+        check_revision(&action.spec.revision, held, "the spec")?;
+    } else if draft.state.run().is_some() || latest != named {
         let run = target_run(draft, action)?;
         check_revision(&action.spec.revision, &run.revision, "the run")?;
     }

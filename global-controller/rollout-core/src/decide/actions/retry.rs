@@ -3,15 +3,15 @@
 
 use crds::{OnDrift, Revision};
 
-use super::{ActionProgress, ActionResult, check_not_before_store_loss, format_author, target_run};
+use super::{ActionProgress, ActionResult, check_not_before_store_loss, check_rollout, format_author, target_run};
 use crate::action_checks::retry::{
     RetryEffect, RetrySpec, blocked_members, can_restart_gate, check_retry, is_blocked_by_policy, members_to_repair,
 };
 use crate::action_checks::{check_not_deleted, evaluate_gate};
 use crate::analysis::GateEvaluation;
-use crate::common::{RunId, Timestamp, format};
+use crate::common::{RunId, RunNumber, Timestamp, format};
 use crate::decide::draft::Draft;
-use crate::decide::{build_assignment, gate};
+use crate::decide::{build_assignment, failures, gate};
 use crate::holds::may_follow_spec;
 use crate::model::{ActionInfo, AssignmentPolicy, Attempt, Cause, EventKind, Outage, RevisionEvent};
 use crate::planning::next_run::{NextRun, next_run};
@@ -22,7 +22,13 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     let revision = &action.spec.revision;
     check_not_deleted(inputs)?;
     let spec = RetrySpec::of(inputs)?;
-    let named_number = target_run(draft, action)?.number;
+    // A revision that a deleted rollout has rejected may keep the first run from starting (rule 51).
+    let named_number = if draft.state.header.runs_started == RunNumber::NONE {
+        check_rollout(draft, action)?;
+        RunNumber::NONE.next()
+    } else {
+        target_run(draft, action)?.number
+    };
     spec.check_wanted(revision, &draft.state, inputs)?;
     check_not_before_store_loss(draft, action)?;
     let gate = evaluate_gate(revision, &draft.state, inputs);
@@ -64,6 +70,7 @@ fn apply_effect(draft: &mut Draft<'_>, revision: &Revision, effect: RetryEffect)
 
 /// Lets a rejected revision run again, and describes the effect.
 fn lift_quarantine(draft: &mut Draft<'_>, revision: &Revision) -> String {
+    failures::forget_revision(draft, revision);
     let state = &mut draft.state;
     let effect =
         if state.header.revisions.is_quarantined(revision) { "is released from quarantine" } else { "may run again" };
@@ -140,6 +147,9 @@ fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: Times
 fn forget_failures(draft: &mut Draft<'_>, id: RunId) {
     let inputs = draft.inputs;
     let Some(run) = draft.state.find_run(id) else { return };
+    let revision = run.revision.clone();
+    // Such a member may need the steps of its stage.
+    draft.needs_replan |= draft.state.plan.iter().any(|name| draft.state.has_failed_before(run, name));
     let failed = draft
         .state
         .members
@@ -155,6 +165,7 @@ fn forget_failures(draft: &mut Draft<'_>, id: RunId) {
         record.catch_up = None;
         record.stage = None;
     }
+    failures::forget_revision(draft, &revision);
     draft.update_run(id, |run, state| {
         run.stages.iter_mut().for_each(|stage| stage.failures = 0);
         run.first_failure.clear();
