@@ -28,8 +28,8 @@ pub use api::health::{CertificateValidity, ControllerHealth, SourceData, SourceH
 pub use api::history::{RolloutHistory, RunOutcome, RunSummary};
 pub use api::images::{ClusterNames, ImageMatches, ImageSearch, ImageUsage, WorkloadTotals};
 pub use api::plan::{
-    PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMeasurement, PlannedMetric, PlannedObject,
-    PlannedStep, PlannedVariables, RequestMetrics,
+    PlanRequest, PlanResponse, PlannedContent, PlannedDeletions, PlannedGate, PlannedMeasurement, PlannedMetric,
+    PlannedObject, PlannedStep, PlannedVariables, RequestMetrics, RetainedObject,
 };
 pub use api::runs::{
     CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, MetricUnit, RecordedEvent,

@@ -41,7 +41,7 @@ pub fn chart_files() -> Result<Vec<(PathBuf, String)>> {
         let header = "# Generated from values.yaml by `make bases`. Do not edit.";
         files.push((
             charts.join(chart).join("files/defaults.yaml"),
-            format!("{header}\n{}", crds::yaml::to_string(&defaults)?),
+            format!("{header}\n{}", crds::yaml::to_readable_string(&defaults)?),
         ));
     }
     Ok(files)

@@ -28,5 +28,5 @@ pub fn node(name: &str) -> Node {
 
 /// Serializes objects as multi-document YAML.
 pub fn to_yaml<'a>(objects: impl IntoIterator<Item = &'a Value>) -> Result<String> {
-    objects.into_iter().map(|object| Ok(format!("---\n{}", crds::yaml::to_string(object)?))).collect()
+    objects.into_iter().map(|object| Ok(format!("---\n{}", crds::yaml::to_readable_string(object)?))).collect()
 }

@@ -789,6 +789,10 @@ pub(crate) enum SetCommand {
         /// A container in spec.workload.images, or * for all of them, and its new image
         #[arg(required = true, value_name = "CONTAINER=IMAGE", value_parser = parse_image)]
         images: Vec<(String, String)>,
+        /// Release although spec.overrides gives some clusters another image for one of these containers. Those clusters
+        /// keep that image
+        #[arg(long)]
+        keep_overrides: bool,
     },
 }
 
@@ -1051,10 +1055,13 @@ pub(crate) struct RenderArguments {
     /// Write a new rollout to this file instead of printing it, and record paths relative to the file
     #[arg(long, value_name = "FILE")]
     pub output_file: Option<PathBuf>,
-    /// Render the rollout in this file again from its recorded source, and keep the rest of the file. Source flags
-    /// replace what is recorded. To change the clusters or the strategy, such as the steps, edit the file
+    /// Render the rollout in this file again from its recorded source, and keep the rest of the file. A source flag
+    /// replaces its recorded value, or adds to its recorded list. To change the clusters or the strategy, such as the steps, edit the file
     #[arg(long, value_name = "FILE")]
     pub update: Option<PathBuf>,
+    /// Forget the recorded values files and --set flags, so that only those of this command apply
+    #[arg(long, requires = "existing")]
+    pub reset_values: bool,
     /// Exit with code 1 if --update would change the payload or version in this file. Writes and pushes nothing
     #[arg(long, value_name = "FILE")]
     pub check: Option<PathBuf>,
@@ -1154,9 +1161,12 @@ pub(crate) struct RenderSource {
     /// Kustomization directory or URL to render with kubectl kustomize
     #[arg(short, long, value_name = "DIR")]
     pub kustomize: Option<String>,
-    /// Manifest file, or a directory whose .yaml, .yml and .json files are read recursively
+    /// Manifest file, or a directory whose .yaml, .yml and .json files are read
     #[arg(long)]
     pub path: Option<String>,
+    /// Also read the subdirectories of --path, or with --recursive=false, skip them. Required if one has such files
+    #[arg(short = 'R', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", conflicts_with_all = ["chart", "kustomize"])]
+    pub recursive: Option<bool>,
     /// A separate render for the clusters that match SELECTOR, such as prod:env=prod:values-prod.yaml. With --chart, PATHS
     /// are additional values files, separated by commas. Otherwise it is an overlay, or a replacement for --path. Can be
     /// repeated. A cluster gets the first variant that matches, and the last one may have no selector
@@ -1190,7 +1200,7 @@ pub(crate) struct RenderSource {
     /// Version of the chart. Defaults to the recorded version, or else the latest
     #[arg(long, group = "helm", help_heading = HELM_HEADING)]
     pub version: Option<String>,
-    /// Values file or URL. Can be repeated
+    /// Values file or URL. Can be repeated. With --update, it follows the recorded files, and overrides their values
     #[arg(short = 'f', long, value_name = "FILE", value_delimiter = ',', group = "helm", help_heading = HELM_HEADING)]
     pub values: Vec<String>,
     /// Set a value. Can be repeated. A value that names an image, such as image.tag, is recorded. Of any other,

@@ -12,11 +12,13 @@ mod controller;
 mod discovery;
 mod help;
 mod hub;
+mod input;
 mod kubectl;
 mod namespaces;
 mod output;
 mod port_forward;
 mod registry;
+mod schema;
 #[cfg(test)]
 mod suggested_commands_test;
 mod time;
@@ -109,8 +111,8 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
         }
         Command::Adopt(options) => commands::adopt::run(&hub, &arguments.connection, &options).await?,
         Command::Plan(plan_arguments) => plan::run(&hub, &arguments.connection, &plan_arguments).await?,
-        Command::Set(SetCommand::Image { name, images, .. }) => {
-            Box::pin(commands::set_image::run(&hub, &name, images)).await?;
+        Command::Set(SetCommand::Image { name, images, keep_overrides, .. }) => {
+            Box::pin(commands::set_image::run(&hub, &name, images, keep_overrides)).await?;
         }
         Command::Check { controller, output } => {
             return commands::check::run(&hub, &arguments.connection, &controller, output).await;

@@ -51,6 +51,9 @@ pub struct PlanResponse {
     /// The content delivered to each group of members, starting with the members that have no overrides.
     #[serde(default)]
     pub delivers: Vec<PlannedContent>,
+    /// The objects that members have and that the revision omits, largest group of members first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deletions: Vec<PlannedDeletions>,
     /// The values of `spec.substitute`, for up to 100 groups of members. `delivers` is resolved only for these members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub variables: Vec<PlannedVariables>,
@@ -127,6 +130,28 @@ pub struct PlannedContent {
     pub objects: Vec<PlannedObject>,
     /// The members that receive exactly this content, in rollout order.
     pub members: Vec<String>,
+}
+
+/// The objects that leave the payload of one group of members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlannedDeletions {
+    /// The members that lose exactly these objects.
+    pub members: Vec<String>,
+    /// The objects that are deleted, unless another rollout takes them over, or the agent finds a reason to retain them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deleted: Vec<ObjectRef>,
+    /// The objects that stay because of their kind or their manifest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retained: Vec<RetainedObject>,
+}
+
+/// An object that leaves the payload, but is not deleted.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct RetainedObject {
+    /// A reference to the object.
+    pub object: ObjectRef,
+    /// A clause such as "its kind is never deleted".
+    pub reason: String,
 }
 
 /// The values of `spec.substitute` for one group of members.

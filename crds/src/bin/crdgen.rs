@@ -29,7 +29,8 @@ fn run(dir: &Path, check: bool) -> Result<(), String> {
     let mut stale = Vec::new();
     for (file, crd) in crds::custom_resource_definitions() {
         let path: PathBuf = dir.join(file);
-        let body = crds::yaml::to_string(&crd).map_err(|error| format!("failed to serialize {file}: {error}"))?;
+        let body =
+            crds::yaml::to_readable_string(&crd).map_err(|error| format!("failed to serialize {file}: {error}"))?;
         let text = format!("{HEADER}{body}");
         if check {
             if std::fs::read_to_string(&path).ok().as_deref() != Some(text.as_str()) {

@@ -9,6 +9,7 @@ pub(crate) mod image_list;
 pub(crate) mod images;
 pub(crate) mod manifest;
 pub(crate) mod overrides;
+mod portability;
 pub(crate) mod secret;
 pub(crate) mod substitution;
 pub(crate) mod variant;

@@ -43,7 +43,7 @@ fn main() -> Result<()> {
         let mut fields = BTreeSet::new();
         collect_field_paths(&object["spec"], object["kind"].as_str().unwrap_or_default(), &mut fields);
         if count < MIN_OBJECTS || !fields.is_subset(&covered_fields) {
-            text = format!("{text}---\n{}", crds::yaml::to_string(object)?);
+            text = format!("{text}---\n{}", crds::yaml::to_readable_string(object)?);
             count += 1;
         }
         covered_fields.append(&mut fields);

@@ -137,12 +137,18 @@ async fn agent_cannot_be_installed_next_to_the_controller(playground: &Playgroun
 
     // Manifests that were rendered without access to the cluster are checked by the hub.
     let dry_run = ["apply", "--server-side", "--force-conflicts", "--validate=false", "--dry-run=server", "-f", "-"];
-    let printed = plugin.ok(&["enroll", "central", "--agent-namespace", HUB_AGENT_NAMESPACE]).await.unwrap();
+    let printed = plugin
+        .ok(&["enroll", "central", "--permissions=images", "--agent-namespace", HUB_AGENT_NAMESPACE])
+        .await
+        .unwrap();
     kubectl.ok_with_input(&dry_run, &printed).await.unwrap();
     assert!(printed.contains("'rollout-system'"), "the policy names the controller's namespace: {printed}");
     let render = async |values| charts::template(&assets, "rollout-member", &["--set", values]).await.unwrap();
     for (manifests, expected) in [
-        (plugin.ok(&["enroll", "central"]).await.unwrap(), "may not run or have permissions in the hub's namespaces"),
+        (
+            plugin.ok(&["enroll", "central", "--permissions=images"]).await.unwrap(),
+            "may not run or have permissions in the hub's namespaces",
+        ),
         (render("namespace=rollout-agent,hub.namespace=other").await, "does not protect the controller's namespace"),
         (render("namespace=rollout-agent,failures.logLines=1").await, "may not read logs in all namespaces"),
     ] {

@@ -11,6 +11,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::{Args as _, FromArgMatches as _};
+use crds::yaml::format_block;
 use crds::{ClusterScopeRollout, ClusterSelector, MemberCluster, PlanRequest, PlanResponse, RolloutStrategy};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
@@ -19,9 +20,9 @@ use serde_json::{Value, json};
 
 use super::plan::plan_on_leader;
 use super::render::strategy::build_rollout;
-use super::render::yaml::format_block;
 use crate::arguments::{AdoptArguments, Connection, ControllerOptions};
 use crate::controller::request_plan;
+use crate::input::read_file;
 use crate::output::sanitize_line;
 use crate::port_forward::{ControllerAddress, connect_to_controller};
 use choice::Fleet;
@@ -71,6 +72,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Ad
     };
     let rollouts = Box::pin(build_rollouts(fleet, fitter)).await;
     ensure!(!rollouts.is_empty(), "no workload is left to adopt");
+    strategy.iter().chain(&rollouts).try_for_each(crate::schema::check_object)?;
     write_objects(strategy.as_ref(), &rollouts, arguments.output_dir.as_deref())
 }
 
@@ -84,6 +86,7 @@ async fn build_rollouts(
     let mut rollouts = Vec::new();
     let mut subjects_by_warning = BTreeMap::<String, Vec<String>>::new();
     let mut rollouts_by_deployer = BTreeMap::<Deployer, Vec<String>>::new();
+    let mut deployed_names = Vec::new();
     for (key, copies) in fitter.workloads {
         let is_named = arguments.workloads.contains(&key.0);
         if !arguments.workloads.is_empty() && !is_named {
@@ -97,6 +100,18 @@ async fn build_rollouts(
                 continue;
             }
         };
+        // Flux and Argo CD leave the marks of Helm and kubectl too.
+        let deployers = copies.values().filter_map(|copy| Deployer::of(&copy.object)).filter(|_| !adoption.is_managed);
+        let deployers: BTreeSet<_> = deployers.collect();
+        for deployer in &deployers {
+            rollouts_by_deployer.entry(deployer.clone()).or_default().push(adoption.name.clone());
+        }
+        // If that deploy job still runs, the agent would undo its next release.
+        if !deployers.is_empty() && !is_named {
+            eprintln!("Left out {subject}: another tool deploys its whole manifest.");
+            deployed_names.push(key.0.clone());
+            continue;
+        }
         let Fit { spec, warnings, hold } = fitter.fit(key, copies, &adoption).await;
         if let Some(hold) = hold.as_ref().filter(|_| !is_named) {
             eprintln!(
@@ -108,12 +123,6 @@ async fn build_rollouts(
         for warning in adoption.warnings.into_iter().chain(warnings).chain(hold) {
             subjects_by_warning.entry(warning).or_default().push(subject.clone());
         }
-        // Flux and Argo CD leave the marks of Helm and kubectl too.
-        if !adoption.is_managed {
-            for deployer in copies.values().filter_map(|copy| Deployer::of(&copy.object)).collect::<BTreeSet<_>>() {
-                rollouts_by_deployer.entry(deployer).or_default().push(adoption.name.clone());
-            }
-        }
         let metadata = json!({"name": adoption.name, "labels": {PART_OF_LABEL: namespace}});
         rollouts.push(build_object("ClusterScopeRollout", &metadata, &spec));
     }
@@ -122,6 +131,12 @@ async fn build_rollouts(
     }
     for line in deployer::format_warnings(&rollouts_by_deployer, arguments) {
         eprintln!("{line}");
+    }
+    if !deployed_names.is_empty() {
+        eprintln!(
+            "If you now change only their images, repeat this command with their names: {}",
+            deployed_names.join(" ")
+        );
     }
     rollouts
 }
@@ -240,7 +255,7 @@ fn write_objects(strategy: Option<&Value>, rollouts: &[Value], directory: Option
     };
     let files: Vec<_> = files.map(|(name, object)| (directory.join(name), format_block(object, 0))).collect();
     for (path, text) in &files {
-        let is_free = !path.exists() || std::fs::read_to_string(path).is_ok_and(|existing| existing == *text);
+        let is_free = !path.exists() || read_file(path).is_ok_and(|existing| existing.lines().eq(text.lines()));
         ensure!(is_free, "{} already exists with other content; nothing was written", path.display());
     }
     std::fs::create_dir_all(directory).with_context(|| format!("failed to create {}", directory.display()))?;

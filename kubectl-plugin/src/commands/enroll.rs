@@ -15,7 +15,7 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use crds::permissions::POD_SECURITY_ENFORCE_LABEL;
 use crds::{
     ADDRESS_KEY, AGENT_ARCHITECTURE_KEY, AGENT_IMAGE_KEY, CA_BUNDLE_KEY, ConnectionType, ENROLLMENT_AUDIENCE,
@@ -185,6 +185,12 @@ impl Enrollment<'_> {
 
     async fn print_manifests(&self, name: &str, plan: &Plan, join_info: &JoinInfo) -> Result<()> {
         let existing = with_timeout(Api::<MemberCluster>::all(self.hub.client()).get_opt(name)).await?;
+        let has_agent = existing.and_then(|member| member.status?.agent_version).is_some() && !self.arguments.no_agent;
+        ensure!(
+            !has_agent || self.permissions.is_some(),
+            "nothing was changed: {name} has an agent, whose permissions these manifests would reset. Choose them with \
+             --permissions. To keep them, add --member-context, or print only a new token with --no-agent"
+        );
         print!("{}", self.register(name, plan, join_info).await?);
         eprintln!(
             "membercluster/{name} is ready to enroll. Within 1h, apply the manifests above in that cluster with \
@@ -197,7 +203,7 @@ impl Enrollment<'_> {
                 self.arguments.namespaces.join(" ")
             );
         }
-        if existing.is_some() && !self.arguments.no_agent {
+        if has_agent {
             eprintln!(
                 "Warning: the manifests set the permissions of an existing agent to {}. To keep its permissions, add \
                 --no-agent. To narrow them, first run in that cluster: kubectl delete rolebindings,clusterrolebindings \

@@ -77,15 +77,15 @@ fn build_freeze(arguments: &FreezeArguments, author: &str, end: Option<Timestamp
 
 /// Counts the selected clusters: "3 of 40 clusters". Fails if a selector matches none, which is probably a typing error.
 async fn describe_clusters(hub: &HubClient, arguments: &FreezeArguments) -> Result<String> {
-    let members =
-        match with_timeout(Api::<MemberCluster>::all(hub.client()).list_metadata(&ListParams::default())).await {
-            Ok(members) => members.items,
-            Err(error) => {
-                eprintln!("Warning: unable to check which clusters match: {error:#}");
-                return Ok("the selected clusters".to_owned());
-            }
-        };
-    let Some(selector) = &arguments.selector else { return Ok(format!("all clusters ({})", members.len())) };
+    let members = with_timeout(Api::<MemberCluster>::all(hub.client()).list_metadata(&ListParams::default())).await;
+    let Some(selector) = &arguments.selector else {
+        return Ok(
+            members.map_or_else(|_| "all clusters".to_owned(), |all| format!("all clusters ({})", all.items.len()))
+        );
+    };
+    let members = members
+        .context("nothing was frozen: cannot check which clusters match. Try again, or freeze without --selector")?
+        .items;
     let count = members.iter().filter(|member| selector.selects(&member.name_any(), member.labels())).count();
     ensure!(
         count > 0,

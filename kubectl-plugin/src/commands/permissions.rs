@@ -12,6 +12,7 @@ use self::values::Requirements;
 use super::enroll::{grant_permissions, installation::Installation};
 use super::plan::files::read_objects;
 use crate::arguments::{Connection, Files, PermissionsArguments};
+use crate::input::read_file_or_stdin;
 use crate::kubectl::{kubectl, member_connection};
 use crate::output::sanitize_line;
 use crate::registry::pull_manifests;
@@ -58,17 +59,21 @@ async fn extend_permissions(
         Some(member) => Some(Installation::find(member).await?),
         None => None,
     };
-    let mut values = match (&arguments.values, &installation) {
-        (Some(file), _) => {
-            crds::yaml::from_str(&read_file(file)?).with_context(|| format!("invalid --values {file}"))?
-        }
+    let mut values: Value = match (&arguments.values, &installation) {
+        (Some(file), _) => oci_artifact::yaml::from_str(&read_file_or_stdin(file)?)
+            .with_context(|| format!("invalid --values {file}"))?,
         (None, Some(installation)) => installation.values.clone(),
         (None, None) => {
             eprintln!("Note: Helm replaces lists. To keep existing permissions, add --member-context or --values.");
             json!({})
         }
     };
-    for warning in requirements.extend_values(&mut values, &resources, arguments.agentless)? {
+    let before = values.clone();
+    let warnings = requirements.extend_values(&mut values, &resources, arguments.agentless)?;
+    if arguments.apply {
+        check_not_narrowed(&before, &values)?;
+    }
+    for warning in warnings {
         eprintln!("Warning: {}", sanitize_line(&warning));
     }
     match member.zip(installation) {
@@ -82,9 +87,17 @@ async fn extend_permissions(
     Ok(())
 }
 
-fn read_file(file: &str) -> Result<String> {
-    let text = if file == "-" { std::io::read_to_string(std::io::stdin()) } else { std::fs::read_to_string(file) };
-    text.with_context(|| format!("failed to read {file}"))
+/// Fails if `after` has a list of namespaces for image changes, where `before` allows all ordinary ones. The other rollouts
+/// of the cluster could then neither release nor roll back.
+fn check_not_narrowed(before: &Value, after: &Value) -> Result<()> {
+    let is_limited = |values: &Value| values["workloads"]["namespaces"].get(0).is_some();
+    ensure!(
+        is_limited(before) || !is_limited(after),
+        "nothing was changed: these permissions would limit image changes to the namespaces {}. Print the values without \
+         --apply, add the namespaces of your other rollouts to workloads.namespaces, and apply that file with --values",
+        after["workloads"]["namespaces"]
+    );
+    Ok(())
 }
 
 /// Reads the rollouts, strategies and analysis templates in the files, and ignores their other objects.
@@ -108,9 +121,11 @@ async fn read_requirements(connection: &Connection, arguments: &PermissionsArgum
     );
     for mut rollout in rollouts {
         let name = rollout.object();
+        // An empty list retires a service.
+        let has_manifests = rollout.0["spec"]["manifests"].is_array();
         let spec: ClusterScopeRolloutSpec =
             serde_json::from_value(rollout.0["spec"].take()).with_context(|| format!("{name} has an invalid spec"))?;
-        if spec.workload.is_none() && spec.manifests.is_empty() && spec.artifact.is_none() {
+        if spec.workload.is_none() && !has_manifests && spec.artifact.is_none() {
             bail!("{name} has no payload; set workload, manifests or artifact");
         }
         requirements.add_spec(&spec).with_context(|| format!("in {name}"))?;
@@ -142,4 +157,17 @@ async fn find_resource(member: Option<&Connection>, object: &ObjectRef) -> Strin
         eprintln!("{}", sanitize_line(&note));
         regular
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn granting_permissions_never_takes_namespaces_from_other_rollouts() {
+        let values = |namespaces: &[&str]| json!({"workloads": {"namespaces": namespaces}});
+        assert!(check_not_narrowed(&json!({}), &values(&["kube-system"])).is_err());
+        check_not_narrowed(&values(&["shop"]), &values(&["kube-system", "shop"])).unwrap();
+        check_not_narrowed(&json!({}), &values(&[])).unwrap();
+    }
 }

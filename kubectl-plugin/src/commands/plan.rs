@@ -1,5 +1,6 @@
 //! `plan`: previews a rollout before it is applied.
 
+mod deletions;
 pub(super) mod files;
 mod rejection;
 
@@ -130,6 +131,7 @@ fn format_plan(plan: &PlanResponse) -> String {
         text.push_str(&format_steps(plan));
     }
     text.push_str(&format_objects(plan));
+    text.push_str(&deletions::format_deletions(&plan.deletions));
     if plan.delivers.len() > 1 || plan.delivers.iter().any(|entry| !entry.variant.is_empty()) {
         text.push('\n');
         text.push_str(&format_contents(plan));

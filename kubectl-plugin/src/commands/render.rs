@@ -2,9 +2,12 @@
 
 mod chart;
 mod check;
+mod directory;
 mod gate;
 mod helm_release;
+mod lists;
 mod namespaces;
+mod null_values;
 mod record;
 mod rollout_file;
 mod source;
@@ -12,7 +15,6 @@ pub(super) mod strategy;
 mod validate;
 mod values;
 mod variants;
-pub(super) mod yaml;
 
 use std::path::Path;
 
@@ -21,6 +23,7 @@ use crds::{Artifact, COMMIT_ANNOTATION, Manifest, SOURCE_ANNOTATION, Scopes, VER
 use serde_json::{Value, json};
 
 use crate::arguments::{RenderArguments, RenderSource, TargetOptions};
+use crate::input::read_file;
 use crate::registry::configure_registry;
 use gate::Workloads;
 use rollout_file::RolloutFile;
@@ -35,16 +38,18 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
     }
     let original = file.rollout.clone();
     let recorded = record::read(&original)?;
-    let mut source = record::apply_flags(&recorded, &arguments.source, &dir)?;
+    let base = if arguments.reset_values { record::reset_values(&recorded) } else { recorded.clone() };
+    let mut source = record::apply_flags(&base, &arguments.source, &dir)?;
     check_source(&source)?;
     let variants = variants::build_variants(&source)?;
     let (metadata, manifests) = if source.helm_release {
         render_helm_release(&mut source, &file).await?
     } else {
-        (chart::resolve_version(&mut source).await?, render_variants(&source, file.name()).await?)
+        (chart::resolve_version(&mut source).await?, render_variants(&source, file.name(), path).await?)
     };
+    validate::check_not_empty(&manifests, &original)?;
 
-    if arguments.check.is_none() {
+    if arguments.check.is_none() && !manifests.is_empty() {
         fit_strategy(&mut file, arguments, &manifests)?;
     }
 
@@ -62,12 +67,13 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
         }
     }
     // Objects that name their own variants need those that the user wrote.
-    if !variants.is_empty() {
+    if !variants.is_empty() && !manifests.is_empty() {
         file.set(&["spec"], "variants", json!(variants))?;
     } else if manifests.iter().all(|manifest| manifest.variants().is_none()) {
         file.set(&["spec"], "variants", Value::Null)?;
     }
     let layer = set_payload(&mut file, &manifests, source.push.as_deref(), version)?;
+    crate::schema::check_object(&file.rollout)?;
     if let Some(path) = &arguments.check {
         return check::compare(&original, &file.rollout, path);
     }
@@ -81,6 +87,13 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
             pushed.with_context(|| format!("failed to push to {url} (without TLS, add --plain-http)"))?;
         eprintln!("Pushed {url}@{digest}");
     }
+    if manifests.is_empty() {
+        eprintln!(
+            "The source has no objects, so this revision retires the service. After you apply it, the rollout holds until \
+             you run: kubectl clusterrollout resume {} --reason REASON",
+            file.name()
+        );
+    }
     record::print_notes(record, path.is_some());
     if arguments.update.is_some() && file.rollout["spec"]["forceConflicts"] == true {
         eprintln!("Note: spec.forceConflicts is true, and stays until you remove it from the file.");
@@ -92,14 +105,13 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
 fn open_file(arguments: &RenderArguments) -> Result<RolloutFile> {
     let name = arguments.name.as_deref();
     if let Some(path) = arguments.update.as_ref().or(arguments.check.as_ref()) {
-        let read = || RolloutFile::parse(&std::fs::read_to_string(path)?, name);
-        return read().with_context(|| format!("cannot use {}", path.display()));
+        return RolloutFile::parse(&read_file(path)?, name).with_context(|| format!("cannot use {}", path.display()));
     }
     if let Some(path) = &arguments.output_file {
         ensure!(!path.exists(), "{} already exists; use --update, or delete the file", path.display());
     }
     let rollout = strategy::build_rollout(name.unwrap_or_default(), &arguments.targets)?;
-    RolloutFile::parse(&yaml::format_block(&rollout, 0), name)
+    RolloutFile::parse(&crds::yaml::format_block(&rollout, 0), name)
 }
 
 /// Checks the strategy against the payload. A new rollout loses its default pauses if the gate would have nothing to measure.
@@ -120,7 +132,8 @@ fn fit_strategy(file: &mut RolloutFile, arguments: &RenderArguments, manifests: 
         }
     }
     let spec = &file.rollout["spec"];
-    for warning in gate::check_pod_steps(spec, manifests)?.into_iter().chain(gate::describe_gap(spec, workloads)) {
+    for warning in gate::check_pod_steps(spec, manifests)?.into_iter().chain(gate::check_measurement(spec, workloads)?)
+    {
         eprintln!("Warning: {warning}");
     }
     Ok(())
@@ -145,6 +158,7 @@ fn check_source(source: &RenderSource) -> Result<()> {
     let has_helm_options =
         source.repo.is_some() || source.version.is_some() || !source.values.is_empty() || !source.set.is_empty();
     ensure!(source.chart.is_some() || !has_helm_options, "--repo, --version, --values and --set require --chart");
+    ensure!(source.path.is_some() || source.recursive.is_none(), "--recursive requires --path");
     let has_registry_options = source.plain_http || source.ca_file.is_some();
     ensure!(
         source.push.is_some() || !has_registry_options,
@@ -164,24 +178,33 @@ async fn render_helm_release(
     Ok((metadata, helm_release::render(source, &chart, &file.rollout).await?))
 }
 
-/// Returns the objects of all variants.
-async fn render_variants(source: &RenderSource, name: &str) -> Result<Vec<Manifest>> {
+/// Returns the objects of all variants. `name` and `file` are those of the rollout.
+async fn render_variants(source: &RenderSource, name: &str, file: Option<&Path>) -> Result<Vec<Manifest>> {
     let mut renders = Vec::new();
     for variant in &source.variants {
-        let rendered = render_manifests(&variants::source_of(variant, source), name).await;
+        let rendered = render_manifests(&variants::source_of(variant, source), name, file).await;
         renders.push((variant.name.as_str(), rendered.with_context(|| format!("variant {}", variant.name))?));
     }
-    let manifests = if renders.is_empty() { render_manifests(source, name).await? } else { variants::merge(renders)? };
+    if renders.iter().any(|(_, manifests)| !manifests.is_empty())
+        && let Some((variant, _)) = renders.iter().find(|(_, manifests)| manifests.is_empty())
+    {
+        bail!("variant {variant}: the input has no objects to apply");
+    }
+    let manifests =
+        if renders.is_empty() { render_manifests(source, name, file).await? } else { variants::merge(renders)? };
     validate::check_artifact_size(&manifests)?;
     Ok(manifests)
 }
 
-async fn render_manifests(source: &RenderSource, name: &str) -> Result<Vec<Manifest>> {
-    let [mut manifests, mut repeated] = source::render_twice(source, name).await?;
+async fn render_manifests(source: &RenderSource, name: &str, file: Option<&Path>) -> Result<Vec<Manifest>> {
+    let [mut manifests, mut repeated] = source::render_twice(source, name, file).await?;
     for hook in manifests.extract_if(.., |manifest| manifest.is_excluded_hook()) {
         eprintln!("Omitted {}: only install and upgrade hooks run", hook.object());
     }
-    repeated.retain(|manifest| !manifest.is_excluded_hook());
+    for rollout in manifests.extract_if(.., |manifest| record::is_rendered(manifest)) {
+        eprintln!("Omitted {}: it is the output of render", rollout.object());
+    }
+    repeated.retain(|manifest| !manifest.is_excluded_hook() && !record::is_rendered(manifest));
     if let Err(error) = validate::check_rendered(&manifests, &repeated, source) {
         bail!("{error}{}", chart::suggest_fixes(source, &manifests, &repeated).await);
     }
@@ -190,6 +213,7 @@ async fn render_manifests(source: &RenderSource, name: &str) -> Result<Vec<Manif
         eprintln!("Warning: assuming that {kind} is namespaced. If it is not, add --cluster-scoped={kind}");
     }
     if source.create_namespace
+        && !manifests.is_empty()
         && let Some(namespace) = namespace
     {
         namespaces::add_namespace(&mut manifests, namespace);
@@ -197,14 +221,15 @@ async fn render_manifests(source: &RenderSource, name: &str) -> Result<Vec<Manif
     validate::remove_duplicates(manifests)
 }
 
-/// Sets `spec.manifests` or, with a URL, `spec.artifact`. Returns the layer that has yet to be pushed.
+/// Sets `spec.manifests` or, with a URL, `spec.artifact`. Returns the layer that has yet to be pushed. An empty
+/// payload is always inline.
 fn set_payload(
     file: &mut RolloutFile,
     manifests: &[Manifest],
     url: Option<&str>,
     version: Option<&str>,
 ) -> Result<Option<Vec<u8>>> {
-    let Some(url) = url else {
+    let Some(url) = url.filter(|_| !manifests.is_empty()) else {
         file.set(&["spec"], "manifests", json!(manifests))?;
         return validate::check_inline_size(manifests, &file.rollout).map(|()| None);
     };

@@ -14,22 +14,23 @@ use serde_json::json;
 const ALL_CONTAINERS: &str = "*";
 
 /// Sets the images, given as pairs of container and image, and prints how to wait for the revision.
-pub(crate) async fn run(hub: &HubClient, name: &str, requested: Vec<(String, String)>) -> Result<()> {
+pub(crate) async fn run(
+    hub: &HubClient,
+    name: &str,
+    requested: Vec<(String, String)>,
+    keeps_overrides: bool,
+) -> Result<()> {
     let rollout = hub.rollout(name).await?;
     let images = resolve_images(&rollout, &requested.into_iter().collect())?;
-    for (index, entry) in rollout.spec.overrides.iter().enumerate() {
-        for container in entry.images.keys().filter(|container| images.contains_key(*container)) {
-            eprintln!(
-                "Warning: spec.overrides[{index}] still sets the image of {container} on the clusters it selects"
-            );
-        }
-    }
     let mut updated = rollout.clone();
     if let Some(workload) = &mut updated.spec.workload {
         for (container, image) in &images {
             let current = workload.images.insert(container.clone(), image.clone());
             reject_bare_tag(image, &current.unwrap_or_default())?;
         }
+    }
+    if !keeps_overrides {
+        reject_overridden(&rollout, &images)?;
     }
     if updated.spec == rollout.spec {
         println!("clusterscoperollout/{name} unchanged");
@@ -56,6 +57,25 @@ pub(crate) async fn run(hub: &HubClient, name: &str, requested: Vec<(String, Str
         );
     } else {
         println!("To wait for it, run: kubectl clusterrollout wait {name} --revision {}", revision.short());
+    }
+    Ok(())
+}
+
+/// Rejects an image that an override would keep from some clusters, whose run would succeed with the old one. An override
+/// with the same name and tag in another registry is a mirror that is up to date.
+fn reject_overridden(rollout: &ClusterScopeRollout, images: &BTreeMap<String, String>) -> Result<()> {
+    let name = rollout.name_any();
+    for (index, entry) in rollout.spec.overrides.iter().enumerate() {
+        for (container, pinned) in &entry.images {
+            let Some(image) = images.get(container) else { continue };
+            ensure!(
+                pinned.rsplit('/').next() == image.rsplit('/').next(),
+                "nothing was changed: spec.overrides[{index}] would keep container {container} at {pinned} on the clusters \
+                 with {}. To change both images, run: kubectl edit csro {name}\n\
+                 To leave those clusters at that image, add --keep-overrides",
+                entry.cluster_selector
+            );
+        }
     }
     Ok(())
 }
@@ -136,6 +156,17 @@ mod tests {
             let error = resolve(spec, json!({"*": "2"})).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn image_that_an_override_would_keep_from_a_cluster_is_refused() {
+        let overrides = json!([{"clusterSelector": {"matchLabels": {"a": "b"}}, "images": {"app": "mirror/app:v1"}}]);
+        let rollout = serde_json::from_value(json!({"metadata": {}, "spec": {"overrides": overrides}})).unwrap();
+        let check =
+            |container: &str, image: &str| reject_overridden(&rollout, &[(container.into(), image.into())].into());
+        assert!(check("app", "origin/app:v2").unwrap_err().to_string().contains("--keep-overrides"));
+        check("app", "origin/app:v1").unwrap();
+        check("proxy", "origin/proxy:v2").unwrap();
     }
 
     #[test]

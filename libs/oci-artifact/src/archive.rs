@@ -145,7 +145,7 @@ fn read_text(size: usize, content: &mut dyn Read) -> Result<String, Error> {
     }
     let mut bytes = vec![0; size];
     content.read_exact(&mut bytes).map_err(|_| Error::Archive)?;
-    String::from_utf8(bytes).map_err(|_| Error::invalid("the file is not UTF-8"))
+    crate::yaml::decode(&bytes)
 }
 
 /// Fails when its allowance is used up. `Read::take` would look like the end of the archive instead.

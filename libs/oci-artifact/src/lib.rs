@@ -10,7 +10,7 @@ mod manifests;
 mod reference;
 mod registry;
 mod selection;
-mod yaml;
+pub mod yaml;
 
 pub use archive::{pack, unpack};
 pub use docker_config::docker_credentials;

@@ -1,14 +1,12 @@
 //! Parses the objects in a YAML or JSON file.
 
-use std::borrow::Cow;
-
-use crds::{Manifest, ManifestBundle, parsed_size};
+use crds::Manifest;
 use serde::{Deserialize, Deserializer, de};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::error::Error;
-use crate::yaml;
+use crate::yaml::{Stream, parse_value, split_documents};
 
 /// Each level of lists within lists scans its items again.
 const MAX_LIST_DEPTH: usize = 4;
@@ -52,11 +50,9 @@ impl Document {
     }
 }
 
-type Stream<'a, T> = Box<dyn Iterator<Item = Result<T, Error>> + 'a>;
-
 /// Parses all non-empty documents. The caller must stop at the first error.
 pub(crate) fn parse_documents(text: &str) -> impl Iterator<Item = Result<Document, Error>> {
-    split_documents(text.trim_start_matches('\u{feff}')).flat_map(|document| -> Stream<'_, Document> {
+    split_documents(text).flat_map(|document| -> Stream<'_, Document> {
         match document {
             Ok((line, json)) => Box::new(
                 expand(&json, 0)
@@ -65,23 +61,6 @@ pub(crate) fn parse_documents(text: &str) -> impl Iterator<Item = Result<Documen
             Err(error) => Box::new(std::iter::once(Err(error))),
         }
     })
-}
-
-/// Returns the first line and the JSON of each document.
-fn split_documents(text: &str) -> Stream<'_, (usize, Cow<'_, str>)> {
-    let values = || serde_json::Deserializer::from_str(text).into_iter::<&RawValue>();
-    if !text.trim_start().starts_with('{') || values().any(|value| value.is_err()) {
-        return Box::new(yaml::Documents::new(text).map(|document| document.map(|(line, json)| (line, json.into()))));
-    }
-    let mut values = values();
-    let mut line = 1;
-    let mut counted = 0;
-    Box::new(std::iter::from_fn(move || {
-        let json = values.next()?.ok()?.get();
-        let start = values.byte_offset() - json.len();
-        line += text[std::mem::replace(&mut counted, start)..start].matches('\n').count();
-        Some(Ok((line, json.into())))
-    }))
 }
 
 /// A list whose items are not parsed yet, because together they may exceed the memory limit of an object.
@@ -122,14 +101,6 @@ fn expand(json: &str, depth: usize) -> Stream<'static, Value> {
         }
         Ok(value)
     }))
-}
-
-fn parse_value(json: &str) -> Result<Value, Error> {
-    if parsed_size(json.as_bytes()) > ManifestBundle::MAX_PARSED_OBJECT_BYTES {
-        return Err(Error::TooLarge("the object exceeds 24 MiB of memory when parsed"));
-    }
-    serde_json::from_str(json)
-        .map_err(|_| Error::invalid("the object is nested too deeply, or has an invalid number or escape"))
 }
 
 #[cfg(test)]

@@ -1,3 +1,4 @@
+use crds::{ManifestBundle, parsed_size};
 use serde_json::json;
 
 use super::*;

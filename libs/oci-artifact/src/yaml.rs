@@ -1,230 +1,104 @@
-//! Converts YAML to JSON text as `sigs.k8s.io/yaml` does, which kubectl and Helm use.
-//!
-//! Rust's YAML libraries implement YAML 1.2, in which `0644` and `on` mean something else, so this module resolves
-//! scalars itself. It produces text, whose memory is its length. Duplicate keys stay, and the JSON parser keeps the last.
+//! Reads YAML and JSON files as kubectl and Helm do.
 
-use std::collections::BTreeMap;
+mod converter;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crds::ManifestBundle;
+use std::borrow::Cow;
+
+use crds::{ManifestBundle, parsed_size};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
-use serde_saphyr::granit_parser::{ErrorKind, Event, Options, Parser, ScalarStyle, StrInput, Tag};
+use serde_json::value::RawValue;
 
+use self::converter::Documents;
 use crate::error::Error;
 
-/// Bounds the recursion. The deepest common CRDs have 40 levels.
-const MAX_DEPTH: usize = 100;
-/// Anchors and aliases may copy this many bytes, plus [`COPY_FACTOR`] times the input, so that time stays linear.
-const COPY_ALLOWANCE: usize = 64 * 1024;
-const COPY_FACTOR: usize = 10;
-/// The memory of an anchor or a merged mapping, beyond its text.
-const COPY_OVERHEAD: usize = 64;
+pub(crate) type Stream<'a, T> = Box<dyn Iterator<Item = Result<T, Error>> + 'a>;
 
-/// The documents of a YAML stream, each with its first line.
-pub(crate) struct Documents<'a> {
-    parser: Parser<'a, StrInput<'a>>,
-    line: usize,
-    anchors: BTreeMap<usize, String>,
-    /// The bytes that the current document has taken.
-    size: usize,
-    copy_budget: usize,
-}
-
-impl Iterator for Documents<'_> {
-    type Item = Result<(usize, String), Error>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.read_document().map_err(|error| error.on_line(self.line)).transpose()
+/// Converts the bytes of a file to text. They are UTF-8, unless a byte order mark says that they are UTF-16.
+pub fn decode(bytes: &[u8]) -> Result<String, Error> {
+    match encoding_rs::UTF_8.decode(bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, _, true) => {
+            Err(Error::invalid("the file is not UTF-8, or UTF-16 with a byte order mark; save it as UTF-8"))
+        }
     }
 }
 
-impl<'a> Documents<'a> {
-    pub(crate) fn new(text: &'a str) -> Self {
-        let mut options = Options::default();
-        options.set_emit_comments(false);
-        let parser = Parser::new_from_str_with_options(text, options);
-        Self {
-            parser,
-            line: 1,
-            anchors: BTreeMap::new(),
-            size: 0,
-            copy_budget: COPY_ALLOWANCE + COPY_FACTOR * text.len(),
-        }
-    }
-
-    fn read_document(&mut self) -> Result<Option<(usize, String)>, Error> {
-        self.anchors = BTreeMap::new();
-        self.size = 0;
-        loop {
-            match self.next_event()? {
-                Event::StreamEnd => return Ok(None),
-                Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {}
-                event => return Ok(Some((self.line, self.read_node(event, 0)?))),
-            }
-        }
-    }
-
-    fn next_event(&mut self) -> Result<Event<'a>, Error> {
-        match self.parser.next() {
-            None => Ok(Event::StreamEnd),
-            Some(Ok((event, span))) => {
-                self.line = span.start.line();
-                Ok(event)
-            }
-            Some(Err(error)) => {
-                self.line = error.marker().line();
-                Err(match error.kind() {
-                    ErrorKind::UnexpectedCharacter { .. } => Error::invalid("invalid YAML: unexpected character"),
-                    kind => Error::Invalid(format!("invalid YAML: {kind}")),
-                })
-            }
-        }
-    }
-
-    /// Returns the first event of a collection's next child, or `None` at its end.
-    fn next_child(&mut self) -> Result<Option<Event<'a>>, Error> {
-        Ok(Some(self.next_event()?).filter(|event| !matches!(event, Event::SequenceEnd | Event::MappingEnd)))
-    }
-
-    fn read_node(&mut self, event: Event<'a>, depth: usize) -> Result<String, Error> {
-        if depth > MAX_DEPTH {
-            return Err(Error::TooLarge("the document is nested more than 100 levels deep"));
-        }
-        self.charge(1)?;
-        let anchor = event.anchor_id();
-        let json = match event {
-            Event::Scalar(text, style, _, tag) => {
-                let json = convert_scalar(&text, style, tag.as_deref())?;
-                self.charge(json.len())?;
-                json
-            }
-            Event::Alias(id) => {
-                let json = self.anchors.get(&id).cloned().ok_or_else(|| Error::invalid("an anchor contains itself"))?;
-                self.charge_copy(json.len())?;
-                json
-            }
-            Event::SequenceStart(..) => {
-                let mut json = "[".to_owned();
-                while let Some(event) = self.next_child()? {
-                    push_item(&mut json, &self.read_node(event, depth + 1)?);
-                }
-                json + "]"
-            }
-            Event::MappingStart(..) => self.read_mapping(depth + 1)?,
-            _ => return Err(Error::invalid("invalid YAML: expected a value")),
-        };
-        if let Some(id) = anchor {
-            self.charge_copy(json.len() + COPY_OVERHEAD)?;
-            self.anchors.insert(id, json.clone());
-        }
-        Ok(json)
-    }
-
-    fn read_mapping(&mut self, depth: usize) -> Result<String, Error> {
-        let mut json = "{".to_owned();
-        while let Some(event) = self.next_child()? {
-            if matches!(event.scalar(), Some(("<<", ScalarStyle::Plain))) {
-                self.merge_into(&mut json, depth)?;
-                continue;
-            }
-            let key = self.read_node(event, depth)?;
-            if key.starts_with(['{', '[']) || key == "null" {
-                return Err(Error::invalid("a key is not a string; if this is a template, render it first"));
-            }
-            push_item(&mut json, &if key.starts_with('"') { key + ":" } else { format!("\"{key}\":") });
-            let event = self.next_event()?;
-            json += &self.read_node(event, depth)?;
-        }
-        Ok(json + "}")
-    }
-
-    /// Appends the entries under a merge key. As for kubectl, they replace earlier entries, and the first mapping wins.
-    fn merge_into(&mut self, json: &mut String, depth: usize) -> Result<(), Error> {
-        let mut mappings = Vec::new();
-        match self.next_event()? {
-            Event::SequenceStart(..) => {
-                while let Some(event) = self.next_child()? {
-                    self.charge(COPY_OVERHEAD)?;
-                    mappings.push(self.read_node(event, depth)?);
-                }
-            }
-            event => mappings.push(self.read_node(event, depth)?),
-        }
-        for mapping in mappings.iter().rev() {
-            let entries = mapping.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
-            push_item(json, entries.ok_or_else(|| Error::invalid("a merge key requires mappings"))?);
-        }
-        Ok(())
-    }
-
-    fn charge(&mut self, bytes: usize) -> Result<(), Error> {
-        self.size += bytes;
-        let fits = self.size <= ManifestBundle::MAX_JSON_BYTES;
-        fits.then_some(()).ok_or(Error::TooLarge("the document exceeds 8 MiB as JSON"))
-    }
-
-    fn charge_copy(&mut self, bytes: usize) -> Result<(), Error> {
-        let remaining = self.copy_budget.checked_sub(bytes);
-        self.copy_budget = remaining.ok_or(Error::TooLarge("YAML aliases expand to more than 10 times the input"))?;
-        self.charge(bytes)
-    }
+/// Parses the documents of a stream, and skips empty ones.
+pub fn documents(text: &str) -> Result<Vec<Value>, Error> {
+    let values = split_documents(text).map(|document| {
+        let (line, json) = document?;
+        parse_value(&json).map_err(|error| error.on_line(line))
+    });
+    values.filter(|value| !matches!(value, Ok(Value::Null))).collect()
 }
 
-/// Appends to an open JSON array or object.
-fn push_item(json: &mut String, item: &str) {
-    if json.len() > 1 && !item.is_empty() {
-        json.push(',');
+/// Parses a stream that has at most one document. Without one, the value is null.
+///
+/// Unlike the other errors of this crate, the error for a value that does not fit `T` can quote that value.
+pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
+    let mut documents = documents(text)?;
+    if documents.len() > 1 {
+        return Err(Error::Invalid(format!("expected one YAML document, found {}", documents.len())));
     }
-    json.push_str(item);
+    serde_json::from_value(documents.pop().unwrap_or_default()).map_err(|error| Error::Invalid(error.to_string()))
 }
 
-fn convert_scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Result<String, Error> {
-    if text.len() > ManifestBundle::MAX_OBJECT_BYTES {
-        return Err(Error::TooLarge("a value exceeds 1.5 MiB"));
+/// Returns the first line and the JSON of each document.
+pub(crate) fn split_documents(text: &str) -> Stream<'_, (usize, Cow<'_, str>)> {
+    let text = text.trim_start_matches('\u{feff}');
+    let values = || serde_json::Deserializer::from_str(text).into_iter::<&RawValue>();
+    if !text.trim_start().starts_with('{') || values().any(|value| value.is_err()) {
+        return Box::new(Documents::new(text).map(|document| document.map(|(line, json)| (line, json.into()))));
     }
-    let type_name = tag.map(|tag| tag.suffix_in_namespace("tag:yaml.org,2002:").unwrap_or_default());
-    match (type_name.as_deref(), style) {
-        (None, ScalarStyle::Plain) | (Some("null" | "bool" | "int" | "float"), _) => resolve_plain(text),
-        (Some("binary"), _) => {
-            let bytes = STANDARD.decode(text.replace(['\r', '\n'], ""));
-            let bytes = bytes.map_err(|_| Error::invalid("a !!binary value is not base64"))?;
-            Ok(Value::from(String::from_utf8_lossy(&bytes)).to_string())
+    let mut values = values();
+    let mut line = 1;
+    let mut counted = 0;
+    Box::new(std::iter::from_fn(move || {
+        let json = values.next()?.ok()?.get();
+        let start = values.byte_offset() - json.len();
+        line += text[std::mem::replace(&mut counted, start)..start].matches('\n').count();
+        Some(Ok((line, json.into())))
+    }))
+}
+
+pub(crate) fn parse_value(json: &str) -> Result<Value, Error> {
+    if parsed_size(json.as_bytes()) > ManifestBundle::MAX_PARSED_OBJECT_BYTES {
+        return Err(Error::TooLarge("the object exceeds 24 MiB of memory when parsed"));
+    }
+    serde_json::from_str(json)
+        .map_err(|_| Error::invalid("the object is nested too deeply, or has an invalid number or escape"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn encoding_and_line_ends_do_not_change_the_content() {
+        let text = "\u{feff}# Values\r\n---\r\na: é\r\nb: |\r\n  c\r\n  d\r\ne: [yes, 'yes', 0644]\r\n---\r\n";
+        let utf16 = |to_bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(to_bytes).collect::<Vec<_>>();
+        for bytes in [text.as_bytes(), &text.as_bytes()[3..], &utf16(u16::to_le_bytes), &utf16(u16::to_be_bytes)] {
+            let value: Value = from_str(&decode(bytes).unwrap()).unwrap();
+            assert_eq!(value, json!({"a": "é", "b": "c\nd\n", "e": [true, "yes", 420]}));
         }
-        _ => Ok(Value::from(text).to_string()),
     }
-}
 
-/// Follows `resolve.go` in go-yaml v2. Timestamps, base-60 numbers and `=` are strings.
-fn resolve_plain(text: &str) -> Result<String, Error> {
-    Ok(match text {
-        "" | "~" | "null" | "Null" | "NULL" => "null".to_owned(),
-        "y" | "Y" | "yes" | "Yes" | "YES" | "true" | "True" | "TRUE" | "on" | "On" | "ON" => "true".to_owned(),
-        "n" | "N" | "no" | "No" | "NO" | "false" | "False" | "FALSE" | "off" | "Off" | "OFF" => "false".to_owned(),
-        ".nan" | ".NaN" | ".NAN" | ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF" | "-.inf" | "-.Inf"
-        | "-.INF" => return Err(Error::invalid("JSON has no infinity or NaN; quote the value")),
-        _ => parse_number(text).unwrap_or_else(|| Value::from(text).to_string()),
-    })
-}
+    #[test]
+    fn other_encodings_and_further_documents_are_refused() {
+        assert!(decode(b"a: caf\xe9").is_err());
+        assert!(from_str::<Value>("a: 1\n---\na: 2").is_err());
+        assert_eq!(from_str::<Value>("# Empty").unwrap(), Value::Null);
+    }
 
-fn parse_number(text: &str) -> Option<String> {
-    if !text.starts_with(|c: char| c.is_ascii_digit() || "+-.".contains(c)) || text.starts_with("._") {
-        return None;
+    #[test]
+    fn written_values_are_read_back_unchanged() {
+        let strings = ["yes", "N", "0644", "1e3", "~", "", "a\nb", "a\r\n", " a\nb", "<<", "\u{feff}a"];
+        let map: Value = strings.into_iter().map(|text| (text, text)).collect();
+        for value in [json!([map, [true, 420, 0.5, null, {}, []]]), json!("a\n---\nb")] {
+            assert_eq!(from_str::<Value>(&crds::yaml::to_string(&value).unwrap()).unwrap(), value);
+        }
     }
-    let text = text.replace('_', "");
-    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(&text);
-    let (radix, digits) = match unsigned.as_bytes() {
-        [b'0', b'x' | b'X', ..] => (16, &unsigned[2..]),
-        [b'0', b'o' | b'O', ..] => (8, &unsigned[2..]),
-        [b'0', b'b' | b'B', ..] => (2, &unsigned[2..]),
-        [b'0', ..] => (8, unsigned),
-        _ => (10, unsigned),
-    };
-    if !digits.starts_with('+')
-        && let Ok(value) = u64::from_str_radix(digits, radix)
-    {
-        return Some((i128::from(value) * if text.starts_with('-') { -1 } else { 1 }).to_string());
-    }
-    // Like Go, print whole numbers without a fraction, so that `replicas: 1e+06` is an integer.
-    let value = text.parse::<f64>().ok().filter(|value| value.is_finite())?;
-    Some(if value == 0.0 || (1e-6..1e21).contains(&value.abs()) { value.to_string() } else { format!("{value:e}") })
 }

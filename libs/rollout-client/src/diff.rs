@@ -101,7 +101,7 @@ impl FieldDiff {
             return self.compare_text(&format!("{path} (order)"), &before, &after);
         }
         let to_yaml = |value: &Value| {
-            if value.is_null() { String::new() } else { crds::yaml::to_string(value).unwrap_or_default() }
+            if value.is_null() { String::new() } else { crds::yaml::to_readable_string(value).unwrap_or_default() }
         };
         self.compare_text(path, &to_yaml(before), &to_yaml(after));
     }

@@ -185,7 +185,7 @@ impl InstalledFleet {
 
     /// Creates an enrollment token for a member that has no cluster and is simulated by the test.
     pub async fn simulated_agent(&self, name: &str, extra_args: &[&str]) -> SimulatedAgent {
-        let printed = self.plugin.ok(&[&["enroll", name], extra_args].concat()).await.unwrap();
+        let printed = self.plugin.ok(&[&["enroll", name, "--permissions=images"], extra_args].concat()).await.unwrap();
         let objects: Vec<Value> = crds::yaml::documents(&printed).unwrap();
         let secret = objects.iter().find(|object| object["kind"] == "Secret").unwrap()["stringData"].clone();
         let secret_value = |key: &str| secret[key].as_str().unwrap().to_owned();

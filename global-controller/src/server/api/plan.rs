@@ -152,7 +152,7 @@ async fn build_plan(
         let request = parse_request(json.get())?;
         let scopes = Scopes::from_spec(&request.rollout.spec);
         // Other requests finish here, so that they never wait in their parsed form.
-        Ok((preview_without_payloads(&caches, request, json.get())?, scopes))
+        Ok((preview_without_payloads(&caches, request)?, scopes))
     };
     let (step, scopes) = planner.pool.run(&[], parse).await?;
     let Preview { mut response, preflight, agent_check, .. } = match step {
@@ -167,8 +167,7 @@ async fn build_plan(
                 let caches = Arc::clone(&planner.measurer.caches);
                 let preview = move || preview_rollout(&caches, parse_request(unparsed.get())?, None);
                 let mut preview = planner.pool.run(&[], preview).await?;
-                let subject = if has_pod_canary(&preview.response) { "manifests" } else { "ConfigMaps" };
-                preview.response.warnings.push(format!("the {subject} were not compared: {busy}"));
+                preview.response.warnings.push(describe_missing_comparison(&busy));
                 preview
             }
         },
@@ -187,19 +186,19 @@ async fn build_plan(
     Ok(response)
 }
 
-/// Previews a rollout, or returns the request if its plan needs the payloads. `json` is the request's text.
+/// Previews a rollout, or returns the request if its plan needs the payloads.
 fn preview_without_payloads(
     caches: &Caches,
     request: PlanRequest,
-    json: &str,
 ) -> Result<ControlFlow<Preview, PlanRequest>, ErrorResponse> {
-    if request.diff || may_have_config_maps(&request.rollout.spec) {
+    if request.diff || request.rollout.spec.workload.is_none() {
         return Ok(Continue(request));
     }
-    let has_manifests = !request.rollout.spec.manifests.is_empty();
-    // Only the preview knows the steps of a referenced strategy.
-    let preview = preview_rollout(caches, request, None)?;
-    Ok(if has_manifests && has_pod_canary(&preview.response) { Continue(parse_request(json)?) } else { Break(preview) })
+    preview_rollout(caches, request, None).map(Break)
+}
+
+fn describe_missing_comparison(cause: &str) -> String {
+    format!("the manifests were not compared, so deletions are not listed: {cause}")
 }
 
 fn has_pod_canary(plan: &PlanResponse) -> bool {
@@ -210,8 +209,8 @@ fn may_have_config_maps(spec: &crds::ClusterScopeRolloutSpec) -> bool {
     spec.artifact.is_some() || spec.manifests.iter().any(|manifest| manifest.object().is_config_map())
 }
 
-/// Previews a rollout and compares it with what the members run. Unless a diff was requested, only the warnings of that
-/// comparison are returned, and only to a user who may see it.
+/// Previews a rollout and compares it with what the members run. Unless a diff was requested, only the deletions and
+/// the warnings of that comparison are returned, and only to a user who may see it.
 async fn preview_with_payloads(
     planner: &Planner,
     reader: &PayloadReader<'_>,
@@ -220,6 +219,7 @@ async fn preview_with_payloads(
     let shows_diff = std::mem::replace(&mut request.diff, true);
     let spec = &request.rollout.spec;
     let uid = request.rollout.uid().unwrap_or_default();
+    let needs_diffs = shows_diff || may_have_config_maps(spec);
     let bundle = reader.read_artifact(&request.rollout).await?;
     let mut payloads = diff::Payloads::new();
     if let Some(payload) = Payload::from_spec(spec) {
@@ -239,7 +239,10 @@ async fn preview_with_payloads(
         return Ok(preview);
     }
     match reader.read_revisions(&uid, previous, &mut payloads).await {
-        Err(_) if !shows_diff => return Ok(preview),
+        Err((_, cause)) if !shows_diff => {
+            preview.response.warnings.push(describe_missing_comparison(&cause));
+            return Ok(preview);
+        }
         result => result?,
     }
     let compare = move || {
@@ -247,7 +250,8 @@ async fn preview_with_payloads(
         if let Some(check) = &mut preview.agent_check {
             check.updated_sets = updated;
         }
-        (preview, diff::compute_diffs(transitions, &payloads))
+        diff::deletions::add_deletions(&transitions, &payloads, &mut preview.response);
+        (preview, if needs_diffs { diff::compute_diffs(transitions, &payloads) } else { Vec::new() })
     };
     let (mut preview, diffs) = planner.pool.run(&[], compare).await;
     let objects = diffs.iter().flat_map(|diff| diff.objects.iter().flatten());
@@ -362,6 +366,7 @@ fn preview_rollout(
     let mut members = caches.member_facts();
     members.extend(extra_members.iter().map(|member| (member.name_any().into(), caches.facts_of(member))));
     let agent_check = AgentCheck::new(&object.spec, bundle);
+    let has_manifests = object.spec.workload.is_none();
     let uid = object.metadata.uid.clone().unwrap_or_default();
     let object = resolve_with(caches, HubRollout::validate(object, bundle), &templates, &strategies);
     let rollout = match object.desired_with(&caches.settings.get().gates) {
@@ -387,9 +392,17 @@ fn preview_rollout(
     snapshot.inputs.hub.policies = preview_policies(caches, &policies)
         .map_err(|message| (StatusCode::UNPROCESSABLE_ENTITY, message))?
         .effective_at(snapshot.inputs.now);
-    let response = preview(&snapshot.state, rollout, &snapshot.inputs);
+    let mut response = preview(&snapshot.state, rollout, &snapshot.inputs);
     let preflight = PlanPreflight::of(&response, &snapshot.state, rollout, &snapshot.inputs);
     let transitions = if diff { transitions(&snapshot.state, rollout, &snapshot.inputs) } else { BTreeMap::new() };
+    // A member without an assignment is new to the rollout, and has nothing to delete.
+    let unknown = transitions.iter().filter(|(transition, _)| transition.before.is_none()).flat_map(|(_, all)| all);
+    let unsettled = unknown.filter(|member| snapshot.inputs.assignments.contains_key(*member)).count();
+    if unsettled > 0 && has_manifests {
+        response.notes.push(format!(
+            "deletions are not listed for {unsettled} of the clusters, because the hub does not know what they run now"
+        ));
+    }
     Ok(Preview { response, preflight, transitions, agent_check })
 }
 

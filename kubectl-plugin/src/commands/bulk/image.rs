@@ -36,7 +36,7 @@ pub(crate) async fn roll_back_image(
 
     let request = ActionRequest::Rollback { revision: None, uninstall: false };
     let operation = Operation::Action { request, reason: &options.reason, wait: options.wait };
-    let earlier = operation.list_earlier_rollbacks(hub).await;
+    let earlier = operation.list_earlier_rollbacks(hub).await?;
     let rollouts = fetch_selected(hub, selection, operation, names).await?;
     let rows = plan_each(rollouts, async |rollout| {
         let name = &rollout.name_any();

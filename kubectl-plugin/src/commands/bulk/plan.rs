@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use crds::{
     ActionKind, ActionOutcome, ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Reason, Revision,
     RolloutActionSpec, RunStatus,
@@ -93,20 +93,23 @@ impl Operation<'_> {
 
     /// Returns the rollbacks and aborts that had the same reason, if this is one that names no revision. They show that
     /// the command is being repeated, perhaps after a hotfix.
-    pub(super) async fn list_earlier_rollbacks(self, hub: &HubClient) -> Vec<RolloutActionSpec> {
-        let Self::Action { request, reason, .. } = self else { return Vec::new() };
+    pub(super) async fn list_earlier_rollbacks(self, hub: &HubClient) -> Result<Vec<RolloutActionSpec>> {
+        let Self::Action { request, reason, .. } = self else { return Ok(Vec::new()) };
         if !matches!(request, ActionRequest::Abort { revision: None } | ActionRequest::Rollback { revision: None, .. })
         {
-            return Vec::new();
+            return Ok(Vec::new());
         }
         let list = with_timeout(hub.actions().list(&ListParams::default())).await;
-        let list = list.inspect_err(|error| eprintln!("Warning: cannot check for earlier rollbacks: {error:#}"));
-        list.into_iter()
-            .flat_map(|list| list.items)
+        let list = list.context(
+            "nothing was changed: cannot check for earlier rollbacks, so this one could take back a fix. Try again, or name \
+             a single rollout",
+        )?;
+        Ok(list
+            .into_iter()
             .filter(|action| outcome(action).0 != ActionOutcome::Rejected)
             .map(|action| action.spec)
             .filter(|spec| spec.reason == reason && matches!(spec.action, ActionKind::Abort | ActionKind::Rollback))
-            .collect()
+            .collect())
     }
 
     pub(super) async fn fetch(self, hub: &HubClient, name: &str) -> Result<ClusterScopeRollout> {

@@ -26,7 +26,7 @@ pub(super) async fn render(namespace: &str, values: &Value) -> Result<Vec<Value>
     let output = run_with_input(command, values.to_string().as_bytes()).await?;
     let text = check_output(&output).map_err(|stderr| anyhow!("failed to render the agent manifests: {stderr}"))?;
     let objects =
-        crds::yaml::documents(&String::from_utf8_lossy(text)).context("failed to parse the agent manifests")?;
+        oci_artifact::yaml::documents(&String::from_utf8_lossy(text)).context("failed to parse the agent manifests")?;
     Ok(prepare_for_apply(namespace, objects))
 }
 

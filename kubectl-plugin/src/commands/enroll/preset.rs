@@ -74,7 +74,7 @@ impl Permissions {
 
     /// Returns the rules of the `manifests` value together with those of the preset.
     pub fn extend(&self, listed: &ManifestRules) -> Result<ManifestRules> {
-        let presets: HashMap<Preset, PresetDefinition> = crds::yaml::from_str(PRESETS)?;
+        let presets: HashMap<Preset, PresetDefinition> = oci_artifact::yaml::from_str(PRESETS)?;
         let preset = presets.get(&self.preset).context("the member chart does not define the preset")?;
         let mut rules = listed.clone();
         for namespace in &self.namespaces {

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use crds::Manifest;
 use flate2::read::GzDecoder;
+use oci_artifact::yaml;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::process::Command;
@@ -81,7 +83,7 @@ async fn resolve_alias(alias: &str, source: &RenderSource) -> Result<String> {
 pub(super) async fn resolve_version(source: &mut RenderSource) -> Result<Metadata> {
     let Some(chart) = &source.chart else { return Ok(Metadata::default()) };
     let (text, _) = run_tool(&mut helm(&["show", "chart"], source)).await?;
-    let metadata: Metadata = crds::yaml::from_str(&text).context("failed to parse the output of helm show chart")?;
+    let metadata: Metadata = yaml::from_str(&text).context("failed to parse the output of helm show chart")?;
     let has_tag = chart.rsplit('/').next().is_some_and(|name| name.contains(':'));
     let is_url = chart.starts_with("http://") || chart.starts_with("https://");
     if (source.version.is_none() || source.helm_release) && !has_tag && !is_url && local_path(source).is_none() {
@@ -144,10 +146,12 @@ async fn read_files(source: &RenderSource) -> Result<BTreeMap<PathBuf, Value>> {
     };
     let mut files = BTreeMap::new();
     for entry in tar::Archive::new(GzDecoder::new(File::open(archive)?)).entries()? {
-        let entry = entry?;
+        let mut entry = entry?;
         let path: PathBuf = entry.path()?.iter().skip(1).collect();
         if ["values.yaml", "Chart.yaml", "requirements.yaml"].iter().any(|name| path.ends_with(name)) {
-            files.insert(path, crds::yaml::from_str(&std::io::read_to_string(entry)?).unwrap_or_default());
+            let mut bytes = Vec::new();
+            entry.read_to_end(&mut bytes)?;
+            files.insert(path, yaml::decode(&bytes).and_then(|text| yaml::from_str(&text)).unwrap_or_default());
         }
     }
     Ok(files)

@@ -34,17 +34,18 @@ impl Workloads {
     }
 }
 
-/// Returns a warning if a release would not be measured although the user has not opted out, or would hold.
-pub(super) fn describe_gap(spec: &Value, workloads: Workloads) -> Option<String> {
+/// Fails if workloads would be released unmeasured although the user has not opted out. Returns a warning if the run
+/// would hold, or if there is nothing to measure.
+pub(super) fn check_measurement(spec: &Value, workloads: Workloads) -> Result<Option<String>> {
     let has_analysis = |stage: &Value| !stage["analysis"].is_null();
     if !spec["strategyRef"].is_null() || has_analysis(spec) || list_stages(spec).any(has_analysis) {
-        return None;
+        return Ok(None);
     }
     let is_positive = |value: &Value| Seconds::deserialize(value).is_ok_and(|seconds| seconds.0 > 0);
     let has_pause = list_stages(spec).any(|stage| is_positive(&stage["soak"]))
         || list_steps(spec).any(|step| is_positive(&step["pause"]));
     let (problem, remedy) = match (has_pause, workloads) {
-        (_, Workloads::Known) => return None,
+        (_, Workloads::Known) => return Ok(None),
         (true, _) => (
             "the gate finds no workload to measure, so the run will hold",
             "List the workloads in spec.analysis.successRate.workloads",
@@ -53,12 +54,13 @@ pub(super) fn describe_gap(spec: &Value, workloads: Workloads) -> Option<String>
             "no object serves requests, so releases are not measured",
             "To measure the workloads that use these objects, list them in spec.analysis.successRate.workloads",
         ),
-        (false, Workloads::Unknown) => (
-            "the gate finds no workload to measure, so a release that returns errors succeeds",
-            "List the workloads in spec.analysis.successRate.workloads",
+        (false, Workloads::Unknown) => bail!(
+            "the gate finds no workload to measure, so a release that returns errors would succeed. List the workloads in \
+             spec.analysis.successRate.workloads; to get a file to edit, add --soak 5m. To check only health, add \
+             --no-analysis, or set spec.analysis.timerOnly: true in the file"
         ),
     };
-    Some(format!("{problem}. {remedy}. To check only health, set spec.analysis.timerOnly: true."))
+    Ok(Some(format!("{problem}. {remedy}. To check only health, set spec.analysis.timerOnly: true.")))
 }
 
 /// Fails if a step has `pods` and no workload can have a pod canary. Returns a warning for each workload that cannot.
@@ -128,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn unmeasured_or_held_release_gets_a_warning_unless_the_user_has_chosen() {
+    fn unmeasured_or_held_release_is_reported_unless_the_user_has_chosen() {
         let declared =
             RELEASE.replace('}', ", metadata: {annotations: {rollout.example.com/workloads: Deployment/a/b}}}");
         let gated = "rolloutStrategy: {stages: [{soak: 5m}]}";
@@ -140,15 +142,16 @@ mod tests {
             (gated, &[WEB, RELEASE], "will hold"),
             (gated, &[], "will hold"),
             (ungated, &[WEB], ""),
-            (ungated, &[RELEASE], "returns errors succeeds"),
             (ungated, &[], "no object serves requests"),
             ("analysis: {timerOnly: true}", &[WEB], ""),
             ("strategyRef: {name: standard}", &[WEB], ""),
         ] {
-            let warning = describe_gap(&crds::yaml::from_str(spec).unwrap(), Workloads::of(&parse(objects)));
+            let warning =
+                check_measurement(&crds::yaml::from_str(spec).unwrap(), Workloads::of(&parse(objects))).unwrap();
             assert_eq!(warning.is_some(), !expected.is_empty(), "{spec} {objects:?}");
             assert!(warning.unwrap_or_default().contains(expected), "{spec} {objects:?}");
         }
+        assert!(check_measurement(&crds::yaml::from_str(ungated).unwrap(), Workloads::Unknown).is_err());
     }
 
     #[test]

@@ -3,14 +3,20 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use crds::deletion::{ALLOW_DATA_LOSS_ANNOTATION, KEEP_PATCH, PROTECTED_KINDS, Retention, may_have_dependents};
+use crds::deletion::{
+    ALLOW_DATA_LOSS_ANNOTATION, KEEP_PATCH, PROTECTED_KINDS, Retention, allows_data_loss, may_have_dependents,
+};
 use crds::{Manifest, MeasuredWorkload, ObjectRef, VARIANTS_ANNOTATION, WORKLOADS_ANNOTATION};
 use serde_json::{Value, json};
 
 use super::chart::{self, RemoteChart};
 use super::source::{is_helm_hook, render_chart, split_flags};
-use super::{namespaces, values, variants};
+use super::{namespaces, null_values, values, variants};
 use crate::arguments::{RenderSource, VariantSource};
+
+/// The patch that keeps the volume claims of a `StatefulSet` when its replicas decrease. It does not restart the pods.
+const RETAIN_CLAIMS_PATCH: &str = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: any}\n\
+                                   spec: {persistentVolumeClaimRetentionPolicy: {whenScaled: Retain}}\n";
 
 /// Fails for options that Flux would not honor.
 pub(super) fn check_source(source: &RenderSource) -> Result<()> {
@@ -55,7 +61,8 @@ pub(super) async fn render(source: &RenderSource, chart: &RemoteChart, rollout: 
         preview.retain(|manifest| !is_helm_hook(manifest));
         describe_workloads(&mut release, &preview.iter().map(Manifest::object).collect::<Vec<_>>())?;
         protect_data(&mut release, &preview)?;
-        let mut manifests = vec![repository, release];
+        let config_map = null_values::move_to_config_map(&mut release);
+        let mut manifests: Vec<_> = [Some(repository), config_map, Some(release)].into_iter().flatten().collect();
         if source.create_namespace {
             namespaces::add_namespace(&mut manifests, namespace);
         }
@@ -107,14 +114,18 @@ fn build_defaults(rollout: &str, release: &str, namespace: &str) -> [Manifest; 2
 }
 
 /// Returns the current payload. Fails if it has other objects, because pruning them could delete the application.
-fn read_previous(spec: &Value, defaults: &[Manifest]) -> Result<Vec<Manifest>> {
+fn read_previous(spec: &Value, defaults: &[Manifest; 2]) -> Result<Vec<Manifest>> {
     const ADVICE: &str = "Render a new file instead. To convert a running rollout, first delete it from the hub, and run \
                           helm upgrade --install with the running chart and values in each cluster";
     ensure!(spec["artifact"].is_null(), "the update would prune the objects of spec.artifact. {ADVICE}");
     let previous: Vec<_> = spec["manifests"].as_array().into_iter().flatten().cloned().map(Manifest).collect();
+    let [repository, release] = defaults.each_ref().map(Manifest::object);
     for object in previous.iter().map(Manifest::object) {
-        let is_kept = object.is_namespace() || defaults.iter().any(|new| new.object() == object);
-        ensure!(is_kept, "the update would prune {object}. {ADVICE}");
+        let is_kept = object.is_namespace() || object == repository || object == release;
+        ensure!(
+            is_kept || null_values::is_config_map_of(&object, &release),
+            "the update would prune {object}. {ADVICE}"
+        );
     }
     Ok(previous)
 }
@@ -189,32 +200,34 @@ fn describe_workloads(release: &mut Manifest, objects: &[ObjectRef]) -> Result<(
     Ok(())
 }
 
-/// Makes Helm keep the objects that an agent would not prune. Otherwise a wrong value deletes them before the gate.
+/// Makes Helm keep the objects that an agent would not prune, and the claims of a `StatefulSet` that scales down.
+/// Otherwise a wrong value deletes them before the gate.
 fn protect_data(release: &mut Manifest, preview: &[Manifest]) -> Result<()> {
     let objects: Vec<ObjectRef> = preview.iter().map(Manifest::object).collect();
     let owners = objects.iter().filter(|object| may_have_dependents(object));
     let kinds: BTreeSet<_> = owners.map(|object| (object.group(), &object.kind)).collect();
     let mut targets = vec![json!({"kind": PROTECTED_KINDS.map(|(_, kind)| kind).join("|")})];
+    let selector = format!("{ALLOW_DATA_LOSS_ANNOTATION}!=true");
     for (group, kind) in kinds {
-        let selector = format!("{ALLOW_DATA_LOSS_ANNOTATION}!=true");
         targets.push(json!({"group": group, "kind": kind, "annotationSelector": selector}));
     }
     for (object, Manifest(content)) in objects.iter().zip(preview) {
         if Retention::of(object, content).is_some_and(|retention| retention != Retention::ProtectedKind) {
             targets.push(json!({"kind": object.kind, "name": object.name}));
         }
-        if Retention::of_scaling(content, &json!({"spec": {"replicas": 0}})).is_some() {
-            eprintln!(
-                "Warning: {object} has whenScaled: Delete, so a value that lowers its replicas deletes volume claims \
-                 before the gate can roll it back."
-            );
-        }
     }
-    let patches: Vec<Value> = targets.iter().map(|target| json!({"target": target, "patch": KEEP_PATCH})).collect();
+    let mut patches: Vec<Value> = targets.iter().map(|target| json!({"target": target, "patch": KEEP_PATCH})).collect();
+    let deletes_claims = |Manifest(content): &Manifest| {
+        content["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete" && !allows_data_loss(content)
+    };
+    if preview.iter().any(deletes_claims) {
+        let target = json!({"kind": "StatefulSet", "annotationSelector": selector});
+        patches.push(json!({"target": target, "patch": RETAIN_CLAIMS_PATCH}));
+    }
     let mut renderers = release.0["spec"]["postRenderers"].as_array().cloned().unwrap_or_default();
     for renderer in &mut renderers {
         if let Some(Value::Array(patches)) = renderer.pointer_mut("/kustomize/patches") {
-            patches.retain(|patch| patch["patch"] != KEEP_PATCH);
+            patches.retain(|patch| patch["patch"] != KEEP_PATCH && patch["patch"] != RETAIN_CLAIMS_PATCH);
         }
     }
     renderers.retain(|renderer| *renderer != json!({"kustomize": {"patches": []}}));

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use crds::{Manifest, yaml};
 use serde_json::{Map, Value, json};
 
-use super::yaml;
+use super::lists;
 use crate::arguments::RenderSource;
 
 /// The annotation that has a [`RenderSource`] as YAML. Only the plugin reads it.
@@ -30,9 +31,15 @@ pub(super) fn find_directory(file: Option<&Path>) -> Result<PathBuf> {
     dir.canonicalize().with_context(|| format!("failed to open the directory {}", dir.display()))
 }
 
+/// Returns true for a rollout that `render` has written, such as that of another environment in the same directory.
+pub(super) fn is_rendered(Manifest(object): &Manifest) -> bool {
+    object["kind"] == "ClusterScopeRollout" && object["metadata"]["annotations"][ANNOTATION].is_string()
+}
+
 /// Returns the record of a rollout, which is empty if it has none.
 pub(super) fn read(rollout: &Value) -> Result<RenderSource> {
     let text = rollout["metadata"]["annotations"][ANNOTATION].as_str().unwrap_or("{}");
+    // kubectl never parses this text. Its types are known, so that `version: 1.10` is a string.
     let record: RenderSource =
         crds::yaml::from_str(text).with_context(|| format!("invalid annotation {ANNOTATION}"))?;
     let allowed = RECORDED_ARGS.join(", ");
@@ -47,7 +54,14 @@ pub(super) fn read(rollout: &Value) -> Result<RenderSource> {
     Ok(record)
 }
 
-/// Returns the source to render: the flags, and the recorded value of each flag that is not given.
+/// Returns a record without the values files and the `--set` flags that all variants share.
+pub(super) fn reset_values(recorded: &RenderSource) -> RenderSource {
+    let mut record = RenderSource { values: Vec::new(), set: Vec::new(), ..recorded.clone() };
+    record.required_flags.retain(|flag| !flag.starts_with("--set "));
+    record
+}
+
+/// Returns the source to render: the flags, the recorded value of each flag that is not given, and the recorded lists.
 pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &Path) -> Result<RenderSource> {
     let given = build(flags, dir);
     let mut missing = recorded.required_flags.clone();
@@ -75,6 +89,12 @@ pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &P
     } else if flags.chart.is_some() && given.chart != recorded.chart && flags.chart != recorded.chart {
         base = RenderSource { kustomize: None, path: None, repo: None, version: None, ..base };
     }
+    // The options of one tool mean nothing to another.
+    let tools = |source: &RenderSource| [&source.chart, &source.kustomize, &source.path].map(Option::is_some);
+    if tools(flags).contains(&true) && tools(flags) != tools(recorded) {
+        base = RenderSource { args: Vec::new(), recursive: None, ..base };
+        base.variants.retain(|_| flags.variants.is_empty());
+    }
     for location in locations(&mut base) {
         if location.starts_with('.') || dir.join(&*location).exists() {
             *location = normalize(&dir.join(&*location)).display().to_string();
@@ -82,13 +102,33 @@ pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &P
     }
     let mut fields = set_fields(&base);
     fields.extend(set_fields(flags));
+    let merged: RenderSource = serde_json::from_value(fields.into())?;
+    let given_files: Vec<_> = flags.values.iter().chain(flags.variants.iter().flat_map(|one| &one.paths)).collect();
     let mut set = Vec::new();
     for (key, value) in parse_set(&base.set).into_iter().filter(|(key, _)| !given_values.contains_key(key)) {
+        lists::check_overridden(key, value, &given_files)?;
         eprintln!("Note: using the recorded --set {key}={value}, which overrides values files.");
         set.push(format!("{key}={value}"));
     }
     set.extend_from_slice(&flags.set);
-    Ok(RenderSource { set, ..serde_json::from_value(fields.into())? })
+    let merge_paths = |old: &[String], new: &[String]| match merged.chart {
+        Some(_) => lists::merge_files(old, new, is_same_location),
+        None => Ok(if new.is_empty() { old } else { new }.to_vec()),
+    };
+    Ok(RenderSource {
+        set,
+        values: lists::merge_files(&base.values, &flags.values, is_same_location)?,
+        variants: lists::merge_variants(&base.variants, &flags.variants, merge_paths)?,
+        api_versions: lists::merge_words(&base.api_versions, &flags.api_versions),
+        cluster_scoped: lists::merge_words(&base.cluster_scoped, &flags.cluster_scoped),
+        args: lists::merge_words(&base.args, &flags.args),
+        ..merged.clone()
+    })
+}
+
+fn is_same_location(one: &str, other: &str) -> bool {
+    let resolve = |location: &str| std::path::absolute(remove_credentials(location)).map(|path| normalize(&path)).ok();
+    resolve(one) == resolve(other)
 }
 
 /// Returns what is recorded of a source, for a file in `dir`.
@@ -250,16 +290,34 @@ mod tests {
     }
 
     #[test]
-    fn flags_replace_recorded_values() {
+    fn flags_replace_recorded_values_and_extend_recorded_lists() {
         let recorded = "{chart: web, repo: r, version: '1', skipCrds: true, values: [../a.yaml]}";
         for (flags, expected) in [
             ("{version: '2'}", "{chart: web, repo: r, version: '2', skipCrds: true, values: [/repo/a.yaml]}"),
-            ("{chart: web, values: [b]}", "{chart: web, repo: r, version: '1', skipCrds: true, values: [b]}"),
+            (
+                "{chart: web, values: [b]}",
+                "{chart: web, repo: r, version: '1', skipCrds: true, values: [/repo/a.yaml, b]}",
+            ),
+            (
+                "{values: [/repo/b/../a.yaml]}",
+                "{chart: web, repo: r, version: '1', skipCrds: true, values: [/repo/b/../a.yaml]}",
+            ),
             ("{chart: other}", "{chart: other, skipCrds: true, values: [/repo/a.yaml]}"),
             ("{kustomize: base}", "{kustomize: base, skipCrds: true}"),
         ] {
             assert_eq!(apply(recorded, &parse(flags)).unwrap(), parse(expected), "{flags}");
         }
+    }
+
+    #[test]
+    fn recorded_options_stay_until_the_tool_changes() {
+        let recorded = "{chart: web, args: [--no-hooks], apiVersions: [a/v1], clusterScoped: [A]}";
+        let source =
+            apply(recorded, &parse("{args: [--is-upgrade], apiVersions: [b/v1], clusterScoped: [A, B]}")).unwrap();
+        let expected =
+            "{chart: web, args: [--no-hooks, --is-upgrade], apiVersions: [a/v1, b/v1], clusterScoped: [A, B]}";
+        assert_eq!(source, parse(expected));
+        assert!(apply(recorded, &parse("kustomize: base")).unwrap().args.is_empty());
     }
 
     #[test]

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use crds::yaml::format_block;
+use oci_artifact::yaml;
 use serde_json::{Value, json};
-
-use super::yaml;
 
 /// Each of these fields of the spec replaces the other.
 const PAYLOAD_FIELDS: [&str; 2] = ["manifests", "artifact"];
@@ -76,7 +76,7 @@ impl RolloutFile {
                 Some(nested) if depth + 1 < path.len() => indent = nested,
                 _ if value.is_null() => break,
                 _ => {
-                    block = yaml::format_block(&json!({*field: value}), indent);
+                    block = format_block(&json!({*field: value}), indent);
                     break;
                 }
             }
@@ -95,7 +95,7 @@ fn find_rollout(lines: &[&str], name: Option<&str>) -> Result<(Range<usize>, Val
     let mut start = 0;
     let mut found = Vec::new();
     for document in lines.chunk_by(|_, next| !next.starts_with("---")) {
-        let object: Value = crds::yaml::from_str(&document.concat())
+        let object: Value = yaml::from_str(&document.concat())
             .with_context(|| format!("invalid YAML in the document that starts at line {}", start + 1))?;
         if object["kind"] == "ClusterScopeRollout" && name.is_none_or(|name| object["metadata"]["name"] == name) {
             found.push((start..start + document.len(), object));

@@ -9,16 +9,9 @@ use crds::Manifest;
 use serde_json::Value;
 use tokio::process::Command;
 
+use super::directory;
 use super::record::remove_credentials;
 use crate::arguments::RenderSource;
-
-/// Files that mark a directory as the input of a tool, and the flag that runs the tool.
-const MARKER_FILES: [(&str, &str); 4] = [
-    ("Chart.yaml", "--chart"),
-    ("kustomization.yaml", "--kustomize"),
-    ("kustomization.yml", "--kustomize"),
-    ("Kustomization", "--kustomize"),
-];
 
 /// Kinds that charts test for and that every supported cluster serves. Unlike `helm install`, `helm template` lists no
 /// kinds in `.Capabilities`, so a chart would fall back to a removed API version such as `policy/v1beta1`.
@@ -47,10 +40,10 @@ const STABLE_KINDS: [(&str, &[&str]); 14] = [
     ("storage.k8s.io/v1", &["CSIDriver", "CSIStorageCapacity", "StorageClass"]),
 ];
 
-/// Returns the objects of two independent renders. `name` is that of the rollout.
-pub(super) async fn render_twice(source: &RenderSource, name: &str) -> Result<[Vec<Manifest>; 2]> {
+/// Returns the objects of two independent renders. `name` and `file` are those of the rollout.
+pub(super) async fn render_twice(source: &RenderSource, name: &str, file: Option<&Path>) -> Result<[Vec<Manifest>; 2]> {
     if let Some(path) = &source.path {
-        let manifests = read_path(Path::new(path))?;
+        let manifests = directory::read_manifests(Path::new(path), source.recursive, file)?;
         return Ok([manifests.clone(), manifests]);
     }
     let (first, warnings) = render_once(source, name).await?;
@@ -175,28 +168,6 @@ fn skip_progress(output: &str) -> &str {
 
 fn parse_text(text: &str) -> Result<Vec<Manifest>> {
     Ok(oci_artifact::parse_manifests(text).collect::<Result<_, _>>()?)
-}
-
-/// Reads a file, or a directory in name order. Skips hidden entries, such as `.github`.
-fn read_path(path: &Path) -> Result<Vec<Manifest>> {
-    let context = || format!("failed to read {}", path.display());
-    if !path.is_dir() {
-        return parse_text(&std::fs::read_to_string(path).with_context(context)?).with_context(context);
-    }
-    if let Some((file, flag)) = MARKER_FILES.iter().find(|(file, _)| path.join(file).is_file()) {
-        bail!("{} contains {file}; render it with {flag} instead of --path", path.display());
-    }
-    let mut entries: Vec<_> = path.read_dir().and_then(Iterator::collect).with_context(context)?;
-    entries.retain(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
-    entries.sort_by_key(std::fs::DirEntry::file_name);
-    let mut manifests = Vec::new();
-    for path in entries.iter().map(std::fs::DirEntry::path) {
-        let extension = path.extension().and_then(|extension| extension.to_str());
-        if path.is_dir() || matches!(extension, Some("yaml" | "yml" | "json")) {
-            manifests.extend(read_path(&path)?);
-        }
-    }
-    Ok(manifests)
 }
 
 #[cfg(test)]

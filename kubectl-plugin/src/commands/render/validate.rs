@@ -9,9 +9,18 @@ use crate::arguments::RenderSource;
 /// `kubectl apply` copies the rollout into an annotation. All annotations share 256 KiB, of which this leaves 4 KiB.
 const MAX_LAST_APPLIED_BYTES: usize = 252 * 1024;
 
+/// Fails for a render without objects, unless it replaces the payload of the `original` rollout, which retires the service.
+pub(super) fn check_not_empty(manifests: &[Manifest], original: &Value) -> Result<()> {
+    let has_payload = ["manifests", "artifact"].iter().any(|field| !original["spec"][field].is_null());
+    ensure!(
+        has_payload || !manifests.is_empty(),
+        "the input has no objects to apply. To retire a service, run render --update on the file of its rollout"
+    );
+    Ok(())
+}
+
 /// Checks that two renders are equal, and that their objects can be published. Reports all problems at once.
 pub(super) fn check_rendered(manifests: &[Manifest], repeated: &[Manifest], source: &RenderSource) -> Result<()> {
-    ensure!(!manifests.is_empty(), "the input has no objects to apply");
     let mut problems = describe_differences(manifests, repeated);
     if !problems.is_empty() {
         problems.push("Every render would start a new run.".to_owned());
@@ -21,6 +30,12 @@ pub(super) fn check_rendered(manifests: &[Manifest], repeated: &[Manifest], sour
         if [&object.api_version, &object.kind, &object.name].iter().any(|part| part.is_empty()) {
             problems.push(format!("object \"{object}\" must have apiVersion, kind and metadata.name"));
         }
+        if object.group() == crds::GROUP {
+            problems.push(format!("{object} belongs on the hub, not in a payload; move it out of the source"));
+        }
+        manifest.report_unportable_fields("", &mut |field, _, message| {
+            problems.push(format!("{object}: {} {message}", field.trim_start_matches('.')));
+        });
         match manifest.check_secret() {
             Ok(()) => {}
             // A chart gets more specific advice than this error has.
@@ -133,6 +148,30 @@ mod tests {
             "the first render has nothing where the second has ConfigMap b",
         ];
         assert_eq!(differences, expected);
+    }
+
+    #[test]
+    fn only_an_existing_payload_can_become_empty() {
+        assert!(check_not_empty(&[], &json!({"spec": {}})).unwrap_err().to_string().contains("--update"));
+        for spec in [json!({"manifests": []}), json!({"artifact": {}})] {
+            check_not_empty(&[], &json!({"spec": spec})).unwrap();
+        }
+    }
+
+    #[test]
+    fn objects_of_the_hub_and_copies_from_a_cluster_are_refused() {
+        let check = |manifest: Manifest| {
+            let manifests = [manifest];
+            check_rendered(&manifests, &manifests, &RenderSource::default())
+        };
+        let mut manifest = config_map("a", "");
+        manifest.0["metadata"]["creationTimestamp"] = Value::Null;
+        check(manifest.clone()).unwrap();
+        manifest.0["metadata"]["uid"] = "1".into();
+        assert!(check(manifest).unwrap_err().to_string().contains("metadata.uid"));
+        let api_version = format!("{}/{}", crds::GROUP, crds::VERSION);
+        let strategy = json!({"apiVersion": api_version, "kind": "RolloutStrategy", "metadata": {"name": "a"}});
+        assert!(check(Manifest(strategy)).is_err());
     }
 
     #[test]

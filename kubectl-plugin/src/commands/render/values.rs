@@ -31,15 +31,11 @@ pub(super) async fn merge(source: &RenderSource) -> Result<Value> {
     serde_json::from_str(&json.unwrap_or_default()).context("failed to parse the values that helm printed")
 }
 
-/// Names the values that the chart writes into a Secret, and those that `kubectl apply` can lose.
+/// Names the values that the chart writes into a Secret.
 pub(super) fn list_warnings(values: &Value, preview: &[Manifest]) -> Vec<String> {
     let mut warnings = Vec::new();
     for (path, value) in list_leaves(values, "") {
-        if value.is_null() {
-            warnings.push(format!(
-                "the value {path} is null, which a client-side apply can drop. Use kubectl apply --server-side."
-            ));
-        } else if let Some(secret) = preview.iter().find(|manifest| is_in_secret(value, manifest)) {
+        if let Some(secret) = preview.iter().find(|manifest| is_in_secret(value, manifest)) {
             warnings.push(format!(
                 "the value {path} ends up in {}, but anyone who can read the rollout can read it. If it is confidential, \
                  remove it, and add spec.valuesFrom to the HelmRelease.",
@@ -65,7 +61,7 @@ fn list_leaves<'a>(value: &'a Value, path: &str) -> Vec<(String, &'a Value)> {
 
 fn is_in_secret(value: &Value, manifest: &Manifest) -> bool {
     let text = to_text(value);
-    if !manifest.object().is_secret() || value.is_boolean() || text.is_empty() {
+    if !manifest.object().is_secret() || value.is_boolean() || value.is_null() || text.is_empty() {
         return false;
     }
     let entries = ["data", "stringData"].into_iter().filter_map(|field| manifest.0[field].as_object()).flatten();
@@ -89,13 +85,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_name_nulls_and_values_in_secrets() {
+    fn warnings_name_values_in_secrets() {
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "data": {"a": "eA==", "b": ""},
             "stringData": {"url": "db://app:hunter@db1"}});
         let values = json!({"a": "x", "b": [{"c": "hunter"}], "d": "eA==", "e": null, "replicas": 1, "empty": ""});
         let warnings = list_warnings(&values, &[Manifest(secret)]);
         let paths: Vec<_> = warnings.iter().map(|warning| warning.split(' ').nth(2).unwrap()).collect();
-        assert_eq!(paths, [".a", ".b[0].c", ".d", ".e"]);
+        assert_eq!(paths, [".a", ".b[0].c", ".d"]);
         assert!(!warnings.concat().contains("hunter"));
     }
 }

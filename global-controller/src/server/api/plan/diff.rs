@@ -1,5 +1,6 @@
 //! Computes `plan --diff`: the changes to each object, with the members grouped by their changes.
 
+pub(super) mod deletions;
 pub(super) mod pod_canary;
 
 use std::collections::{BTreeMap, BTreeSet};

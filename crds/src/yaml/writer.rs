@@ -1,6 +1,6 @@
 //! Writes YAML that means the same in versions 1.1 and 1.2.
 //!
-//! kubectl reads YAML 1.1, in which `on` is a boolean and `1_000` is a number. `crds::yaml` leaves such strings unquoted.
+//! kubectl reads YAML 1.1, in which `on` is a boolean and `1_000` is a number. `serde_yaml` leaves such strings unquoted.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use serde_json::Value;
 const KEYWORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
 
 /// Formats the entries of a map or list in block style, indented by `indent` spaces.
-pub(crate) fn format_block(value: &Value, indent: usize) -> String {
+pub fn format_block(value: &Value, indent: usize) -> String {
     let mut text = " ".repeat(indent);
     write_value(&mut text, value, indent);
     text
@@ -38,6 +38,8 @@ fn write_value(text: &mut String, value: &Value, indent: usize) {
         }
         Value::String(string) if fits_literal_block(string) => {
             text.push_str(if string.ends_with('\n') { "|\n" } else { "|-\n" });
+            // A document that is only a string has no indentation yet.
+            let indent = indent.max(2);
             for line in string.lines() {
                 let _ = if line.is_empty() { writeln!(text) } else { writeln!(text, "{:indent$}{line}", "") };
             }

@@ -1,0 +1,110 @@
+//! `render --path`: reads the manifests in a file or a directory.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use crds::Manifest;
+
+use crate::input::read_file;
+
+/// Files that mark a directory as the input of a tool, and the flag that runs the tool.
+const MARKER_FILES: [(&str, &str); 4] = [
+    ("Chart.yaml", "--chart"),
+    ("kustomization.yaml", "--kustomize"),
+    ("kustomization.yml", "--kustomize"),
+    ("Kustomization", "--kustomize"),
+];
+
+/// Reads a file, or a directory in name order. Skips hidden entries, such as `.github`, and the rollout's own file.
+///
+/// A subdirectory may hold a part of the service, or another environment that `kubectl apply -f` has always skipped. Only
+/// the user knows which, so one with manifests is an error unless `recursive` is set.
+pub(super) fn read_manifests(path: &Path, recursive: Option<bool>, own_file: Option<&Path>) -> Result<Vec<Manifest>> {
+    let own_file = own_file.and_then(|file| file.canonicalize().ok());
+    let is_own_file = |file: &Path| own_file.is_some() && file.canonicalize().ok() == own_file;
+    ensure!(!is_own_file(path), "--path {} is the rollout itself; name the manifests instead", path.display());
+    let mut files = if path.is_dir() { list_files(path, recursive != Some(false))? } else { vec![path.to_owned()] };
+    files.retain(|file| !is_own_file(file));
+    if recursive.is_none()
+        && let Some(nested) = files.iter().find(|file| *file != path && file.parent() != Some(path))
+    {
+        bail!(
+            "{} is in a subdirectory, which kubectl apply -f skips. To include the subdirectories, add -R. To skip them, \
+             add --recursive=false",
+            nested.display()
+        );
+    }
+    let mut manifests = Vec::new();
+    for file in &files {
+        if let Some((name, flag)) = MARKER_FILES.iter().find(|(name, _)| file.ends_with(name)) {
+            let dir = file.parent().unwrap_or(file);
+            bail!("{} contains {name}; render it with {flag} instead of --path", dir.display());
+        }
+        for manifest in oci_artifact::parse_manifests(&read_file(file)?) {
+            manifests.push(manifest.with_context(|| format!("failed to read {}", file.display()))?);
+        }
+    }
+    Ok(manifests)
+}
+
+/// Lists the files that can have manifests. Of a chart or an overlay, lists only the file that marks it.
+fn list_files(dir: &Path, includes_subdirectories: bool) -> Result<Vec<PathBuf>> {
+    if let Some(marker) = MARKER_FILES.iter().map(|(name, _)| dir.join(name)).find(|file| file.is_file()) {
+        return Ok(vec![marker]);
+    }
+    let entries = dir.read_dir().and_then(Iterator::collect);
+    let mut entries: Vec<_> = entries.with_context(|| format!("failed to read {}", dir.display()))?;
+    entries.retain(|entry: &std::fs::DirEntry| !entry.file_name().to_string_lossy().starts_with('.'));
+    entries.sort_by_key(std::fs::DirEntry::file_name);
+    let mut files = Vec::new();
+    for path in entries.iter().map(std::fs::DirEntry::path) {
+        if path.is_dir() {
+            files.extend(if includes_subdirectories { list_files(&path, true)? } else { Vec::new() });
+        } else if matches!(path.extension().and_then(|extension| extension.to_str()), Some("yaml" | "yml" | "json")) {
+            files.push(path);
+        }
+    }
+    Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use tempfile::TempDir;
+
+    use super::*;
+
+    /// Returns a directory in which each file has an object with the file's name.
+    fn create(files: &[&str]) -> TempDir {
+        let dir = tempfile::tempdir().unwrap();
+        for name in files {
+            let path = dir.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, format!("{{apiVersion: v1, kind: A, metadata: {{name: {name}}}}}")).unwrap();
+        }
+        dir
+    }
+
+    fn read(path: &Path, recursive: Option<bool>, own_file: Option<&Path>) -> Result<Vec<String>> {
+        Ok(read_manifests(path, recursive, own_file)?.iter().map(|manifest| manifest.object().name).collect())
+    }
+
+    #[test]
+    fn subdirectory_with_manifests_needs_a_choice() {
+        let dir = create(&["a.yaml", "dev/b.yaml"]);
+        assert!(read(dir.path(), None, None).unwrap_err().to_string().contains("add -R"));
+        assert_eq!(read(dir.path(), Some(true), None).unwrap(), ["a.yaml", "dev/b.yaml"]);
+        assert_eq!(read(dir.path(), Some(false), None).unwrap(), ["a.yaml"]);
+        let flat = create(&["a.yaml", "docs/README.md", ".github/ci.yaml"]);
+        for suffix in ["", ".", "a.yaml"] {
+            assert_eq!(read(&flat.path().join(suffix), None, None).unwrap(), ["a.yaml"], "{suffix}");
+        }
+    }
+
+    #[test]
+    fn own_file_is_never_a_source() {
+        let dir = create(&["a.yaml", "out/rollout.yaml"]);
+        let own_file = dir.path().join("out/../out/rollout.yaml");
+        assert_eq!(read(dir.path(), None, Some(&own_file)).unwrap(), ["a.yaml"]);
+        assert!(read(&dir.path().join("out/rollout.yaml"), None, Some(&own_file)).is_err());
+    }
+}
