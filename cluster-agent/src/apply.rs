@@ -20,6 +20,7 @@ mod helm_release;
 pub mod images;
 pub mod manifests;
 mod ownership;
+pub mod plan;
 pub(crate) mod pod_canary;
 pub mod policy;
 mod prune;

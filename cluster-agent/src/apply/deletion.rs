@@ -1,11 +1,12 @@
-//! Decides whether the agent may delete a payload's object, for pruning, rollbacks, replacements and hooks (rule 20).
+//! The one place that deletes a payload's object, for pruning, rollbacks, replacements and hooks. It refuses a deletion
+//! that could lose data, whatever the plan says (rule 20).
 
 use std::collections::BTreeSet;
 
 use crds::ObjectRef;
 use crds::deletion::{Retention, allows_data_loss, may_own_data};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference, Time};
-use kube::api::{DynamicObject, ListParams};
+use kube::api::{DynamicObject, ListParams, PropagationPolicy};
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -40,12 +41,24 @@ impl Applier {
         kind: &Kind,
         live: &Value,
     ) -> Result<Option<Retention>, Error> {
+        self.delete_with(assignment, object, kind, live, PropagationPolicy::Background).await
+    }
+
+    /// Like [`Self::delete_unless_retained`], with a propagation policy.
+    pub(super) async fn delete_with(
+        &self,
+        assignment: &Assignment,
+        object: &ObjectRef,
+        kind: &Kind,
+        live: &Value,
+        propagation: PropagationPolicy,
+    ) -> Result<Option<Retention>, Error> {
         let retention = self.find_retention(object, live).await?;
         if let Some(reason) = &retention {
             tracing::info!(rollout = assignment.spec.rollout.name, %object, %reason, "retaining object");
         } else {
             self.check_fence(assignment).await?;
-            self.with_lease(objects::delete(&self.client, object, kind, &uid(live))).await?;
+            self.with_lease(objects::delete_with(&self.client, object, kind, &uid(live), propagation)).await?;
         }
         Ok(retention)
     }

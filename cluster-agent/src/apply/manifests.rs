@@ -1,6 +1,6 @@
 //! Syncs a manifest assignment: reads the objects, dry-runs and applies them, prunes, and assesses the result.
 //!
-//! This module does the I/O. The decisions are made by the state machine.
+//! This module does the I/O. The decisions are made by the state machine and the plan.
 
 mod config_restarts;
 mod hooks;
@@ -17,16 +17,16 @@ mod write;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crds::{AssignedWorkload, Intent, ObjectRef, OnDrift, ROLLOUT_LABEL, ReportOutcome, WorkloadObservation};
-use serde_json::Value;
+use crds::{AssignedWorkload, Intent, ObjectRef, OnDrift, ReportOutcome, WorkloadObservation};
 
 pub use self::read::RolloutObjects;
-use super::desired::{desired_state, fields, preserve};
+use super::desired::fields;
 use super::dry_run::DryRunResults;
 use super::errors::{self, Error, Rejection, SyncError};
+use super::plan::{self, Surroundings};
 use super::snapshot::ConfigRestarts;
-use super::state_machine::{self, Assessment, LiveState as _, NextStep, SCHEMA_PRUNED};
-use super::{Applier, SyncContext, SyncResult, images, policy, prune};
+use super::state_machine::{self, Assessment, LiveState as _, NextStep};
+use super::{Applier, SyncContext, SyncResult, images};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::workload::Workload;
 use crate::health::inspector;
@@ -115,9 +115,6 @@ impl Applier {
         assignment: &'a Assignment,
         rollout_objects: RolloutObjects,
     ) -> Result<SyncContext<'a>, Rejection> {
-        if !assignment.is_intact {
-            return Err(Rejection::Invalid(SCHEMA_PRUNED.to_owned()));
-        }
         let rollout = &assignment.spec.rollout.name;
         let RolloutObjects {
             mut stored,
@@ -128,36 +125,21 @@ impl Applier {
             finished_jobs: _,
             is_inherited: _,
         } = rollout_objects;
-        if let Some(rejection) = rejection {
+        // A damaged assignment may be why an object could not be read.
+        if let Some(rejection) = rejection.filter(|_| assignment.is_intact) {
             return Err(rejection);
         }
         hooks::rollback::track_added_hooks(&mut stored.state, assignment, &live_objects);
-        let mut desired = desired_state(assignment, &stored.state, &self.state_store.location(rollout))?;
-        desired.exclude_taken_over(&stored.state, |object| {
-            self.belongs_to_other_rollout(assignment, object, live_objects.value(object).as_ref())
-        });
-        desired.to_prune.retain(|object| !prune::is_still_retained(object, &stored.state, &live_objects));
-        fields::resolve_images(assignment, &mut desired, &live_objects).map_err(Rejection::Invalid)?;
-        let is_applied = assignment.applied_hash() == Some(&desired.hash);
-        if desired.is_rollback {
-            desired.objects.retain(|target| !replace::is_replaced_job(&target.object, &stored.state, &live_objects));
-        }
-        for target in &mut desired.objects {
-            target.replicas = self.kinds.replicas_path(&target.object);
-            if assignment.returns_to_earlier_state() {
-                preserve::keep_additions(target, &live_objects);
-            }
-            if is_applied && let Some(live) = &live_objects.value(&target.object) {
-                target.leave_replicas_to_autoscaler(live);
-            }
-        }
-        policy::validate_manifests(&desired, rollout).map_err(Rejection::Invalid)?;
+        let surroundings = Surroundings {
+            neighbors: &*self.cache,
+            location: &self.state_store.location(rollout),
+            replicas_path: &|object| self.kinds.replicas_path(object),
+        };
+        let mut desired = plan::prepare(assignment, &mut stored.state, &live_objects, &surroundings)?;
         unreadable::exclude_unreadable(&mut desired, unreadable.iter().map(|(object, _)| object).chain(&forbidden));
-        let manager = images::field_manager_name(rollout);
-        stored.state.recover_inventory(&manager, |object| live_objects.get(object));
         Ok(SyncContext {
             assignment,
-            manager,
+            manager: images::field_manager_name(rollout),
             desired,
             stored,
             live_objects,
@@ -168,14 +150,6 @@ impl Applier {
             hook_evidence: None,
             rollback_checked: None,
         })
-    }
-
-    /// Returns true if another rollout lists the object, or has applied it and still has an assignment. The label is
-    /// needed because an assignment does not list the objects of earlier revisions.
-    fn belongs_to_other_rollout(&self, assignment: &Assignment, object: &ObjectRef, live: Option<&Value>) -> bool {
-        let owner = live.and_then(|live| live["metadata"]["labels"][ROLLOUT_LABEL].as_str());
-        owner.is_some_and(|owner| owner != assignment.spec.rollout.name && self.cache.get(owner).is_some())
-            || self.cache.is_referenced_except_by(&assignment.own_uids(), object)
     }
 
     /// Runs the next step. Returns the assessment to report and an optional early requeue time. With `must_save`, the
@@ -292,7 +266,7 @@ impl Applier {
         let needs_prune =
             !ctx.desired.is_rollback && assignment.pod_limit().is_none() && !ctx.desired.to_prune.is_empty();
         if assessment.outcome == ReportOutcome::Healthy && needs_prune && assignment.spec.on_drift == OnDrift::Repair {
-            let prune_error = match self.prune_all(ctx).await {
+            let prune_error = match self.prune_dropped(ctx).await {
                 Err(sync_error) if sync_error.is_fatal() => return Err(sync_error),
                 // The gate must test the removal.
                 Err(SyncError::Failed(error)) if error.is_overload() => return Err(error.into()),

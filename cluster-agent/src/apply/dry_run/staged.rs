@@ -11,7 +11,7 @@ use crate::cluster::Error;
 
 /// An object that must wait for other objects in the same change.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct PendingObject {
+pub struct PendingObject {
     /// The waiting object.
     pub(crate) object: ObjectRef,
     /// Human-readable reason the object cannot be applied yet.

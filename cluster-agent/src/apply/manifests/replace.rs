@@ -11,14 +11,12 @@ use serde_json::Value;
 
 use crate::apply::change_log::WritePurpose;
 use crate::apply::desired::DesiredObject;
-use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::errors::{Error, SyncError};
-use crate::apply::snapshot::{ManifestState, SavedObject, uid};
+use crate::apply::snapshot::{SavedObject, uid};
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::discovery::Kind;
 use crate::cluster::objects::WriteMode;
 use crate::cluster::{limits, objects};
-use crate::health::live_objects::LiveObjects;
 
 /// The garbage collector needs a moment to release the pods. Waiting for it in the same reconcile keeps a withdrawal from
 /// leaving them without a controller.
@@ -102,8 +100,7 @@ impl Applier {
         self.save_state(ctx).await?;
         let keeps_pods = keeps_pods(live, &next);
         let propagation = if keeps_pods { PropagationPolicy::Orphan } else { PropagationPolicy::Background };
-        self.check_fence(ctx.assignment).await?;
-        self.with_lease(objects::delete_with(&self.client, object, kind, &uid(live), propagation)).await?;
+        reject_if_retained(object, self.delete_with(ctx.assignment, object, kind, live, propagation).await?)?;
         self.changes.record(ctx.assignment, WritePurpose::Apply, &format!("{object} (replaced)"));
         ctx.live_objects.insert(object, None);
         for _ in 0..MAX_DELETION_POLLS {
@@ -123,12 +120,4 @@ fn reject_if_retained(object: &ObjectRef, retention: Option<Retention>) -> Resul
         _ => "",
     };
     Err(Error::NotAllowed(format!("{object} cannot be replaced, because {reason}{remedy}")))
-}
-
-/// Returns true for a Job that the rollout has replaced. Restoring it would run an older migration again.
-pub(super) fn is_replaced_job(object: &ObjectRef, state: &ManifestState, live_objects: &LiveObjects) -> bool {
-    let is_replacement = |live: Value| {
-        allows_replacement(&live) && state.saved(object).is_some_and(|saved| saved.uid != Some(uid(&live)))
-    };
-    is_job(object) && live_objects.value(object).is_some_and(is_replacement)
 }

@@ -1,21 +1,21 @@
-//! Applies the objects of a rollout in order.
+//! Carries out the [`Plan`] of an update, a repair or a rollback.
 
 use std::time::Instant;
 
 use crds::{ObjectRef, OnDrift};
 use field_ownership::FieldSet;
-use field_ownership::handover::helm_release;
 use field_ownership::pod_canary::{has_borrowed_fields, without_canary};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::apply::change_log::{WritePurpose, describe_objects, is_workload};
-use crate::apply::desired::{DesiredObject, order};
-use crate::apply::diff::completed_jobs::is_job;
-use crate::apply::diff::removed::collect_removed_fields;
+use crate::apply::desired::DesiredObject;
 use crate::apply::drift_events::RepairedWorkload;
 use crate::apply::dry_run::staged;
 use crate::apply::errors::{ApplyErrors, Error, SyncError, rejections};
-use crate::apply::snapshot::{InventoryEntry, SavedObject, is_creator, uid};
+use crate::apply::plan::prune::InUse;
+use crate::apply::plan::record::Recorder;
+use crate::apply::plan::{self, Plan};
+use crate::apply::snapshot::uid;
 use crate::apply::state_machine::{LiveState as _, apply_result_label, is_outcome_final};
 use crate::apply::{ATTEMPT_LIMIT, Applier, SyncContext};
 use crate::cluster::discovery::Kind;
@@ -28,8 +28,6 @@ use crate::health::readiness::{self, Readiness};
 
 /// Time for new CRDs, policies and quotas to take effect in the API server, in milliseconds. Usually it takes a second.
 const PROPAGATION_MILLIS: i64 = 15_000;
-/// A hook with the version in its name leaves an object in every release. The message has no room for more than these.
-const MAX_NAMED_HOOKS: usize = 32;
 
 impl Applier {
     /// Saves a snapshot of the live state, then applies all out-of-sync objects. Returns a wait reason if it cannot
@@ -44,11 +42,14 @@ impl Applier {
             if let Some(rejection) = ctx.dry_runs.blocking_rejection() {
                 return ctx.is_propagating().then(|| Some(rejection.to_string())).ok_or(SyncError::Rejected(rejection));
             }
+            if let Some(job) = plan::find_running_job(&ctx.diff(), &ctx.dry_runs.replacements, now().0.as_second()) {
+                return Ok(Some(format!("waiting for {job} to finish before it is replaced")));
+            }
             self.adopt_objects(ctx).await?;
         }
         self.begin_change(ctx, live_hash).await?;
-        let wait_result =
-            if ctx.desired.is_rollback { self.roll_back_objects(ctx).await } else { self.apply_all(ctx).await };
+        let plan = plan::plan_changes(&ctx.diff(), &ctx.dry_runs.pending, &*self.cache);
+        let wait_result = self.carry_out(ctx, plan).await;
         // Record the objects applied so far, even if the rest failed.
         let save_result = self.save_state(ctx).await;
         if let Err(SyncError::Failed(error)) = &wait_result {
@@ -130,55 +131,34 @@ impl Applier {
 
     /// Persists the snapshot and the change that is about to be applied.
     pub(super) async fn begin_change(&self, ctx: &mut SyncContext<'_>, live_hash: String) -> Result<(), SyncError> {
-        let current = ctx.diff().capture_for_rollback();
-        let from_release = ctx.find_objects_of_replaced_release();
-        ctx.retain_dropped_hooks();
         if !ctx.diff().has_started_apply() {
             ctx.stored.state.kept_by_helm = ctx.list_kept_by_helm();
         }
-        let state = &mut ctx.stored.state;
-        let live_objects = &ctx.live_objects;
-        state.retained.retain(|object| live_objects.get(object).is_some());
-        if !ctx.desired.is_rollback {
-            let is_owned = |(_, live): &(_, Option<LiveObject>)| {
-                live.as_ref().is_some_and(|live| FieldSet::applied_by(&ctx.manager, &live.value.unpack()).is_some())
-            };
-            let has_applied_before = !state.inventory.is_empty() || live_objects.0.iter().any(is_owned);
-            state.save_snapshot(ctx.assignment.snapshot_id(), &live_hash, &current, has_applied_before);
-        } else if !state.has_started(&ctx.desired.hash, &ctx.assignment.spec.rollout) {
-            state.forget_rejected_config_maps();
-        }
-        state.start_change(&ctx.desired.hash, &ctx.assignment.spec.rollout, &current);
-        for entry in &mut state.inventory {
-            entry.created |= from_release.contains(&entry.object);
-        }
-        state.config.clone_from(&ctx.config);
+        ctx.recorder().begin_change(&live_hash);
+        ctx.stored.state.config.clone_from(&ctx.config);
         self.check_fence(ctx.assignment).await?;
         self.check_lease()?;
         self.save_state(ctx).await
     }
 
-    /// Rolls back in three steps: prunes admission and aggregation objects, restores the previous objects, then prunes
-    /// the rest. A failure on one object does not block the others.
-    async fn roll_back_objects(&self, ctx: &mut SyncContext<'_>) -> Result<Option<String>, SyncError> {
+    /// Carries out the three parts of a plan. A failure in one does not block the others.
+    async fn carry_out(&self, ctx: &mut SyncContext<'_>, plan: Plan) -> Result<Option<String>, SyncError> {
         let mut errors = ApplyErrors::default();
-        errors.record(self.prune_matching(ctx, order::is_applied_last).await)?;
-        errors.record(self.apply_all(ctx).await)?;
-        errors.record(self.prune_matching(ctx, |_| true).await)?;
+        errors.record(self.prune_objects(ctx, plan.first_prunes, &InUse::new()).await)?;
+        errors.record(self.apply_all(ctx, plan.writes).await)?;
+        errors.record(self.prune_objects(ctx, plan.last_prunes, &InUse::new()).await)?;
         errors.into_result()
     }
 
-    /// Applies all out-of-sync objects. During a rollback, continues after failures.
-    async fn apply_all(&self, ctx: &mut SyncContext<'_>) -> Result<Option<String>, SyncError> {
+    /// Writes the objects in order. During a rollback, continues after failures.
+    async fn apply_all(
+        &self,
+        ctx: &mut SyncContext<'_>,
+        targets: Vec<DesiredObject>,
+    ) -> Result<Option<String>, SyncError> {
         let mut errors = ApplyErrors::default();
         let continue_on_error = ctx.desired.is_rollback;
-        let mut targets = ctx.desired.objects.clone();
-        // Apply only the dependencies of pending objects. The rest is retried once those have taken effect.
         let pending = if continue_on_error { Vec::new() } else { ctx.dry_runs.pending.clone() };
-        if !pending.is_empty() {
-            targets = staged::first_stage(&targets, &pending);
-        }
-        order::sort_for_apply(&mut targets, |target| target.object.clone());
         let is_recreation =
             ctx.live_objects.0.iter().any(|(_, live)| live.iter().any(|live| live.recreation.is_some()));
         let is_repair = ctx.assignment.applied_hash() == Some(&ctx.desired.hash) && !is_recreation;
@@ -187,8 +167,7 @@ impl Applier {
         let mut has_stale_config = false;
         for target in targets {
             // Pods that restart for a `ConfigMap` must not read its rejected content again.
-            let awaits_config = has_stale_config && ctx.config.revisions.contains_key(&target.object.to_string());
-            if awaits_config || ctx.diff().is_object_in_sync(&target) {
+            if has_stale_config && ctx.config.revisions.contains_key(&target.object.to_string()) {
                 continue;
             }
             let mut result = Ok(None);
@@ -278,38 +257,8 @@ impl Applier {
             .await
             .map_err(|error| SyncError::classify(object, error))?;
         let with_canary = has_borrowed_fields(&stored).then(|| stored.clone());
-        let applied = without_canary(stored);
-        let own_fields = FieldSet::applied_by(&ctx.manager, &applied).unwrap_or_default();
-        // A rollback must also remove the fields that only a recreated object has.
-        let mut altered =
-            before.as_ref().map_or_else(|| own_fields.clone(), |before| FieldSet::difference(before, &applied));
-        let entry = ctx.stored.state.entry(object);
-        let last_apply = entry.filter(|entry| entry.manifest_hash.as_ref() == Some(&target.manifest_hash));
-        let removed = if target.fields.is_none() {
-            let earlier = last_apply.and_then(|entry| entry.removed.as_ref());
-            let changed = before.as_ref().map(|before| altered.changed_paths(before, &applied)).unwrap_or_default();
-            collect_removed_fields(earlier, &changed, &applied, &target.replicas)
-        } else {
-            None
-        };
-        let kept_replicas = ctx.stored.state.replaced_replicas.remove(&object.to_string());
-        if !ctx.desired.is_rollback {
-            if kept_replicas.is_some() {
-                altered.remove(&target.replicas.names());
-            }
-            let before = before.unwrap_or_else(|| json!({}));
-            ctx.stored.state.extend_snapshot(&SavedObject::capture(object, Some(&before), altered));
-        }
-        // A Job that was deleted has finished.
-        if !target.is_field_patch && !is_job(object) {
-            let set = own_fields.union(&FieldSet::patched_by(&ctx.manager, &applied));
-            ctx.stored.state.record_applied(SavedObject::capture(object, Some(&applied), set).with_ready(true));
-        }
-        let is_new = ctx.live_objects.get(object).is_none() && is_creator(&ctx.manager, &applied);
-        // The entry is recorded even if the assessment fails.
-        let written = LiveObject::new(applied, Readiness::Unchecked);
-        let record = inventory_entry(ctx, target, &written, removed, is_new);
-        ctx.stored.state.upsert_entry(record);
+        // The write is recorded even if the assessment fails.
+        let written = ctx.recorder().record_write(target, before, without_canary(stored));
         let stored = with_canary.unwrap_or_else(|| written.value.unpack());
         let LiveObject { readiness, is_partial, has_borrowed_fields, canary, .. } =
             limits::hold_responses(self.assess_object(ctx.assignment, object, &kind, stored)).await?;
@@ -386,42 +335,15 @@ impl Applier {
 }
 
 impl SyncContext<'_> {
-    /// Returns the objects that the rollout is about to adopt from the Helm release that it replaces. That release is the
-    /// one that a manifest names, as those of `render` do, or else the one with the rollout's name.
-    fn find_objects_of_replaced_release(&self) -> Vec<ObjectRef> {
-        let mut objects = Vec::new();
-        for target in &self.desired.objects {
-            let object = &target.object;
-            if target.is_field_patch || object.is_helm_release() || self.stored.state.entry(object).is_some() {
-                continue;
-            }
-            let live = self.live_objects.value(object).unwrap_or_default();
-            let Some((namespace, name)) = helm_release(&live) else { continue };
-            let is_replaced = match helm_release(&target.manifest.unpack()) {
-                Some(release) => release == (namespace, name),
-                None => name == self.assignment.spec.rollout.name,
-            };
-            if is_replaced && !self.desired.is_rollback {
-                objects.push(object.clone());
-            }
+    fn recorder(&mut self) -> Recorder<'_> {
+        Recorder {
+            assignment: self.assignment,
+            desired: &self.desired,
+            state: &mut self.stored.state,
+            live_objects: &self.live_objects,
+            predicted: &self.dry_runs.predicted,
+            manager: &self.manager,
         }
-        objects
-    }
-
-    /// Marks the hooks that the revision omits as retained, so that the status names them.
-    fn retain_dropped_hooks(&mut self) {
-        if self.desired.is_rollback {
-            return;
-        }
-        let state = &mut self.stored.state;
-        let hooks: Vec<ObjectRef> = self.desired.hooks.iter().map(|hook| hook.target.object.clone()).collect();
-        for object in std::mem::take(&mut state.hooks) {
-            if !hooks.contains(&object) && state.retained.len() < MAX_NAMED_HOOKS {
-                state.mark_retained(&object);
-            }
-        }
-        state.retained.retain(|object| !hooks.iter().any(|hook| hook.is_same(object)));
-        state.hooks = hooks;
     }
 
     /// Returns true if a dependency was applied so recently that it may not have taken effect yet.
@@ -443,28 +365,6 @@ impl SyncContext<'_> {
             && is_terminating(before) == is_terminating(latest)
             && owned(before) == owned(latest)
             && set.project(before) == set.project(latest)
-    }
-}
-
-/// Builds the inventory entry for an applied object. `is_new` is true if the apply created it.
-fn inventory_entry(
-    ctx: &SyncContext<'_>,
-    target: &DesiredObject,
-    applied: &LiveObject,
-    removed: Option<PackedJson<FieldSet>>,
-    is_new: bool,
-) -> InventoryEntry {
-    let object = &target.object;
-    let manager = ctx.manager.as_str();
-    let previous =
-        ctx.stored.state.entry(object).filter(|existing| existing.uid.as_deref() == Some(applied.uid.as_str()));
-    InventoryEntry {
-        object: object.clone(),
-        uid: Some(applied.uid.clone()),
-        created: is_new || previous.is_some_and(|existing| existing.created),
-        manifest_hash: Some(target.manifest_hash.clone()),
-        fields_hash: Some(target.compare(applied, removed.as_ref(), manager).fields_hash),
-        removed,
     }
 }
 
