@@ -1,5 +1,6 @@
 //! Which changes can start with a pod canary (rule 89). The agent and `plan` share these rules.
 
+pub mod bridge;
 mod update;
 
 use serde_json::Value;

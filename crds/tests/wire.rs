@@ -133,6 +133,7 @@ fn as_str_matches_serialized_values() {
         ReportOutcome::Contended,
         ReportOutcome::ManagedByGitOps,
         ReportOutcome::Undone,
+        ReportOutcome::WaitingForHook,
     ];
     for outcome in outcomes {
         assert_eq!(as_string(serde_json::to_value(outcome).unwrap()), outcome.as_str());

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+2a632528
+    rollout.example.com/release: 0.1.0+8b518fa2
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -311,6 +311,9 @@ spec:
                     description: |-
                       Whether install and upgrade hooks are skipped, because the cluster returns to content that it has already run.
                       Defaults to false.
+                    type: boolean
+                  stopHooks:
+                    description: Whether a Rollback stops a hook that is still running, because a user has aborted the run. Defaults to false.
                     type: boolean
                   variables:
                     additionalProperties:
@@ -801,6 +804,7 @@ spec:
                 - ManagedByGitOps
                 - Contended
                 - HookFailed
+                - WaitingForHook
                 - Undone
                 type: string
               progress:

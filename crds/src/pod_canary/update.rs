@@ -5,6 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
+use super::bridge::{
+    PodLabels, find_common_port, find_common_selector, is_same_port, list_container_ports, selects, service_selector,
+    target_port, template_labels,
+};
 use super::{Obstacle, is_used_by};
 use crate::config_changes::items;
 use crate::{CanaryPods, ObjectRef};
@@ -71,7 +75,34 @@ impl Update {
         // Requests can also leave a workload that does not change, as in a blue/green switch.
         let running = self.list(Role::Workload).map(|one| &one.old).filter(|old| has_pods(old));
         let mut old_workloads = replaced.iter().chain(running).take(MAX_FOLLOWED_WORKLOADS);
-        self.find_successor(&started).or_else(|| old_workloads.find_map(|workload| self.find_cutoff(workload)))
+        let services: Vec<_> = self.list(Role::Service).map(|service| (service, self.bridge(service))).collect();
+        self.find_successor(&started).or_else(|| old_workloads.find_map(|one| self.find_cutoff(one, &services)))
+    }
+
+    /// Returns a Service as the agent writes it while old and new pods run side by side (rule 28).
+    fn bridge(&self, service: &UpdatedObject) -> Value {
+        let mut bridged = service.next.clone();
+        if service.old.is_null() || service.old["spec"] == service.next["spec"] {
+            return bridged;
+        }
+        let local = self.list(Role::Workload).filter(|one| one.object.namespace == service.object.namespace);
+        let labels_of =
+            |one: &UpdatedObject| PodLabels { old: template_labels(&one.old), next: template_labels(&one.next) };
+        let labels: Vec<PodLabels> = local.clone().map(labels_of).collect();
+        let [old, next] = [&service.old, &service.next].map(service_selector);
+        let Some(selector) = find_common_selector(&old, &next, &labels) else { return bridged };
+        bridged["spec"]["selector"] = selector.into();
+        let mut kept = local.zip(&labels).filter(|(_, pods)| selects(&old, &pods.old) && selects(&next, &pods.next));
+        let Some((workload, _)) = kept.next() else { return bridged };
+        for port in bridged.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten() {
+            if let Some(before) = items(&service.old["spec"]["ports"]).find(|before| is_same_port(before, port))
+                && let Some(target) =
+                    find_common_port(target_port(before), target_port(port), &workload.old, &workload.next)
+            {
+                port["targetPort"] = target;
+            }
+        }
+        bridged
     }
 
     fn list(&self, role: Role) -> impl Iterator<Item = &UpdatedObject> + Clone {
@@ -95,16 +126,21 @@ impl Update {
         })
     }
 
-    /// Finds an object that passes requests to the pods of `workload`, and would stop.
-    fn find_cutoff(&self, workload: &Value) -> Option<(&ObjectRef, Obstacle)> {
+    /// Finds an object that passes requests to the pods of `workload`, and would stop. `services` have their content during
+    /// the canary.
+    fn find_cutoff<'a>(
+        &'a self,
+        workload: &Value,
+        services: &[(&'a UpdatedObject, Value)],
+    ) -> Option<(&'a ObjectRef, Obstacle)> {
         let mut old_backends = BTreeMap::new();
         let mut next_backends = BTreeMap::new();
-        for service in self.list(Role::Service) {
-            if is_used_by(&service.old, workload) && !is_used_by(&service.next, workload) {
+        for (service, bridged) in services {
+            if is_used_by(&service.old, workload) && !is_used_by(bridged, workload) {
                 return Some((&service.object, Obstacle::Selector));
             }
             let old = list_forwards(&service.old, workload);
-            let next = list_forwards(&service.next, workload);
+            let next = list_forwards(bridged, workload);
             if let Some((lost, _)) = old.iter().find(|(forward, _)| !next.contains_key(forward)) {
                 return Some((&service.object, Obstacle::TargetPort { port: lost.port, target: lost.target.number }));
             }
@@ -145,11 +181,6 @@ fn outline_workload(workload: &Value) -> Value {
 
 fn has_pods(workload: &Value) -> bool {
     !workload.is_null() && workload["spec"]["replicas"] != 0
-}
-
-fn list_container_ports(pod: &Value) -> impl Iterator<Item = &Value> {
-    let containers = items(&pod["spec"]["containers"]).chain(items(&pod["spec"]["initContainers"]));
-    containers.flat_map(|container| items(&container["ports"]))
 }
 
 /// The port numbers of a workload's pods by name.
@@ -194,7 +225,7 @@ fn list_forwards<'a>(service: &'a Value, workload: &Value) -> BTreeMap<Forward<'
     }
     let names = NamedPorts::of(workload);
     let forwards = items(&service["spec"]["ports"]).filter_map(|entry| {
-        let target = PodPort::new(entry, names.resolve(entry.get("targetPort").unwrap_or(&entry["port"]))?);
+        let target = PodPort::new(entry, names.resolve(target_port(entry))?);
         let app_protocol = entry["appProtocol"].as_str().unwrap_or("http");
         Some((
             Forward { port: entry["port"].as_i64()?, app_protocol, target },
@@ -357,7 +388,8 @@ mod tests {
     fn rule_89_service_must_keep_its_ports_to_the_old_pods() {
         let lost = format!("Service shop/web {}", Obstacle::TargetPort { port: 80, target: 8080 });
         for (old, next, expected) in [
-            ("{port: 80, targetPort: 8080}", "{port: 80, targetPort: 9090}", lost.as_str()),
+            ("{port: 80, targetPort: 8080}", "{port: 80, targetPort: 7070}", lost.as_str()),
+            ("{port: 80, targetPort: 8080}", "{port: 80, targetPort: 9090}", ""),
             ("{port: 80, targetPort: http}", "{port: 80, targetPort: web}", &lost),
             ("{port: 80, targetPort: http}", "{port: 80}", &lost),
             ("{port: 80, targetPort: http}", "{port: 81, targetPort: http}", &lost),
@@ -372,6 +404,20 @@ mod tests {
         let mail = |port| [service("mail", "mail", port)];
         assert_eq!(check_move(&mail("{port: 25}"), &mail("{port: 587}")), "", "the Service of other pods");
         assert_eq!(check_move(&[service("web", "web", "{port: 80}")], &[]), "", "pruning waits");
+    }
+
+    #[test]
+    fn rule_89_selector_may_change_together_with_the_labels_of_the_pods() {
+        let revision = |labels: Value| {
+            let mut objects = [deployment("web", "web", 10), service("web", "web", "{port: 80}")];
+            objects[0]["spec"]["template"]["metadata"]["labels"] = labels.clone();
+            objects[1]["spec"]["selector"] = labels;
+            objects
+        };
+        let old = revision(json!({"app": "web", "version": "1"}));
+        assert_eq!(check(&old, &revision(json!({"app": "web", "version": "1", "part": "web"}))), "");
+        assert_eq!(check(&old, &revision(json!({"app": "web", "version": "2"}))), "");
+        assert_eq!(check(&old, &revision(json!({"version": "2"}))), format!("Service shop/web {}", Obstacle::Selector));
     }
 
     #[test]

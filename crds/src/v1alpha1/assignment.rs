@@ -403,6 +403,9 @@ pub enum ReportOutcome {
     /// An install or upgrade hook has failed. The message names the hook and the cause. The hook runs again only in
     /// another run or after a retry.
     HookFailed,
+    /// A hook of an earlier change is still running. An update has changed nothing yet, and a rollback has yet to restore
+    /// the objects that the hook may need. The message names the hook. The deadline of an update is suspended.
+    WaitingForHook,
     /// Another field manager has returned the cluster to its previous state before the update was final, for example
     /// with kubectl rollout undo. The message names the manager. The agent removes any pod canary, and does not apply
     /// the revision again until the cluster has been observed. The deadline is suspended.
@@ -427,6 +430,7 @@ impl ReportOutcome {
             Self::ManagedByGitOps => "ManagedByGitOps",
             Self::Contended => "Contended",
             Self::HookFailed => "HookFailed",
+            Self::WaitingForHook => "WaitingForHook",
             Self::Undone => "Undone",
         }
     }

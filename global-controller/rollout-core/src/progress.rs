@@ -2,6 +2,7 @@
 
 pub(crate) mod category;
 pub(crate) mod crashes;
+pub(crate) mod hooks;
 pub(crate) mod pod_canary;
 pub(crate) mod reports;
 pub(crate) mod rollback;

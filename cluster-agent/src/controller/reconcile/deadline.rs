@@ -36,6 +36,7 @@ pub fn next_deadline(
             ReportOutcome::WorkloadMissing
             | ReportOutcome::PreviousChanged
             | ReportOutcome::UpdateBlocked
+            | ReportOutcome::WaitingForHook
             | ReportOutcome::Contended
             | ReportOutcome::Undone
             | ReportOutcome::ManagedByGitOps,
@@ -171,6 +172,7 @@ mod tests {
             (Running, ReportOutcome::WorkloadMissing, false, Suspended),
             (Running, ReportOutcome::Contended, false, Suspended),
             (Running, ReportOutcome::Undone, false, Suspended),
+            (Running, ReportOutcome::WaitingForHook, false, Suspended),
             (Suspended, ReportOutcome::Contended, false, Suspended),
             (Suspended, ReportOutcome::Progressing, false, Running),
             (Running, ReportOutcome::UpdateBlocked, false, Suspended),

@@ -206,6 +206,9 @@ pub struct AssignedManifests {
     /// Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_hooks: bool,
+    /// Whether a Rollback stops a hook that is still running, because a user has aborted the run. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stop_hooks: bool,
     /// The time at which a user last retried this assignment, in Unix milliseconds. A failed hook runs again when the
     /// value changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -21,6 +21,7 @@ use crate::model::{
     PodCanary, Reachability, RestorePoint, RevisionEvent, RolloutState, Run, RunPhase, UpdateStatus,
 };
 use crate::planning::untested::{unplan_content, untested_content};
+use crate::progress::hooks::stop_hooks_after_abort;
 use crate::progress::pod_canary::plan_pod_canary;
 use crate::progress::rollback::convert_to_rollback;
 use crate::target::rejected_revision;
@@ -298,6 +299,7 @@ pub(super) fn roll_back(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
         spec.revision = record.content.revision().cloned().unwrap_or(spec.revision);
     }
     convert_to_rollback(&mut spec, point);
+    stop_hooks_after_abort(&mut spec, &draft.state);
     // After a store loss, the removal of an abandoned canary must not count as a failure of its member.
     if record.failed_in != Some(id) && record.attempt.waiting_since().is_none() {
         spec.pod_limit = pod_limit;
@@ -377,6 +379,7 @@ pub(super) fn reissue(draft: &mut Draft<'_>, name: &MemberName, policy: Assignme
     {
         manifests.retried_at = Some(now.as_millis());
     }
+    stop_hooks_after_abort(&mut spec, &draft.state);
     policy.write_to(&mut spec);
     push_assignment(draft, spec);
 }

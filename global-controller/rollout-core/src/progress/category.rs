@@ -384,9 +384,10 @@ pub(crate) fn progress_deadline(
     fails_at(run, record, outcome, inputs.leading_since)
 }
 
-/// Returns whether the outcome means that the update waits for a user, so that no deadline runs.
+/// Returns whether the outcome means that the update waits for a user or for an earlier hook, so that no deadline runs.
 pub(crate) fn suspends_deadline(outcome: ReportOutcome) -> bool {
-    matches!(outcome, ReportOutcome::UpdateBlocked | ReportOutcome::ManagedByGitOps | ReportOutcome::Undone)
+    use ReportOutcome::{ManagedByGitOps, Undone, UpdateBlocked, WaitingForHook};
+    matches!(outcome, UpdateBlocked | ManagedByGitOps | Undone | WaitingForHook)
 }
 
 /// Returns whether the outcome means that the agent has stopped trying to make the member healthy.

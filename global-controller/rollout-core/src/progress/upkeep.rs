@@ -6,6 +6,7 @@ use crate::common::MemberName;
 use crate::model::{AssignmentPolicy, Inputs, MemberPhase, MemberRecord, RolloutState, Run, RunPhase};
 use crate::planning::policy::policy_block;
 use crate::planning::withholding::needs_recall;
+use crate::progress::hooks::awaits_aborted_hook;
 use crate::target::{Member, MemberTarget, Selection};
 
 /// How a member's assignment is out of date.
@@ -27,7 +28,7 @@ pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Op
     let record = member.record?;
     match target {
         MemberTarget::Release => return Some(Upkeep::Release),
-        MemberTarget::Restore => return None,
+        MemberTarget::Restore => return awaits_aborted_hook(name, state, inputs).then_some(Upkeep::Reissue),
         MemberTarget::Keep | MemberTarget::Advance(_) => {}
     }
     if matches!(record.phase, MemberPhase::Applying { .. }) && inputs.assignments.contains_key(name) {
@@ -85,6 +86,7 @@ pub(crate) fn changed_policy(
             (Intent::Apply, converged_policy(record, state)?)
         }
         MemberPhase::RolledBack { .. } => (Intent::Rollback, converged_policy(record, state)?),
+        MemberPhase::RollingBack { .. } if awaits_aborted_hook(name, state, inputs) => return Some(record.policy),
         // Drift is always repaired while a member is in transition.
         _ => return None,
     };

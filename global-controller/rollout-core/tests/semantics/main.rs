@@ -46,6 +46,7 @@ mod freeze;
 mod from_member;
 mod gates;
 mod history;
+mod hooks;
 mod hub;
 mod late_data;
 mod late_rollback;

@@ -232,6 +232,7 @@ fn outcome_text(outcome: ReportOutcome) -> Option<&'static str> {
         ReportOutcome::Drifted => "drifted",
         ReportOutcome::Contended => "field manager conflict",
         ReportOutcome::HookFailed => "hook failed",
+        ReportOutcome::WaitingForHook => "waiting for a hook",
         ReportOutcome::Withdrawn => "withdrawn",
     })
 }
