@@ -47,6 +47,9 @@ fn rule_94_adopted_workloads_keep_their_pods_and_need_no_approval() {
         };
 
         assert_fails(&adopt(&format!("--contexts {EAST}={WEST}")).await, &["it is another cluster"]);
+        let unnamed = command.replace("auth cart db ", "");
+        let left_out = plugin.run(&unnamed.split_whitespace().collect::<Vec<_>>()).await.unwrap();
+        assert_fails(&left_out, &["Left out Deployment shop/auth: another tool", "render auth", "their names: auth"]);
         let written = adopt("").await;
         assert_contains_all(&written.stderr, &["Left out Deployment shop/cart: its images differ", "Wrote 2 rollouts"]);
         let render =

@@ -45,6 +45,9 @@ fn diff_groups_members_and_follows_a_rollback() {
         let group = format!("Diff for {EAST}, {WEST}: 3 objects differ");
         let changes = [&group, "  data.color\n-   red\n+   blue\n", "shop/diff-a (removed", "shop/diff-b (added)"];
         assert_contains_all(&plan(playground, &blue, "table").await, &changes);
+        let url = controllers::dashboard_url(playground);
+        let plain = playground.plugin().ok_with_input(&["plan", "-f", "-", "--controller", &url], &blue).await.unwrap();
+        assert_contains_all(&plain, &[&format!("Deletes on {EAST}, {WEST}:\n  ConfigMap shop/diff-a\n")]);
         let per_member: PlanResponse =
             serde_json::from_str(&plan(playground, &manifest("${NAME}", "diff-a"), "json").await).unwrap();
         assert_eq!(per_member.diffs.iter().map(|diff| diff.members.clone()).collect::<Vec<_>>(), [[EAST], [WEST]]);

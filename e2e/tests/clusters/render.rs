@@ -140,10 +140,72 @@ async fn overlays_and_directories_are_rendered() {
     let (_dir, shell) = shell_with_files(&files).await;
     let render = "kubectl-clusterrollout render web --clusters b,a";
     assert_eq!(object_names(&render_spec(&shell, &format!("{render} -k overlay")).await), ["ConfigMap shop/eu-a"]);
-    let spec = render_spec(&shell, &format!("{render} --path plain -n web")).await;
+    assert_contains_all(&shell.run(&format!("! {render} --path plain -n web")).await, &["plain/a/a.yml", "add -R"]);
+    let spec = render_spec(&shell, &format!("{render} --path plain -n web -R")).await;
     assert_eq!(object_names(&spec), ["ConfigMap web/a", "ConfigMap web/b"]);
     assert_eq!(spec["targetClusters"], json!(["b", "a"]));
     assert_contains_all(&shell.run(&format!("! {render} --path overlay")).await, &["--kustomize"]);
+}
+
+#[tokio::test]
+async fn directory_never_contains_its_rollouts_and_can_be_emptied() {
+    let (_dir, shell) = shell_with_files(&[("app/a.yaml", &config_map("a"))]).await;
+    let create = |name: &str| {
+        format!("kubectl-clusterrollout render {name} --path app -n shop -l env --output-file app/{name}.yaml")
+    };
+    let update = "kubectl-clusterrollout render --update app/web.yaml";
+    shell.run(&format!("{}; {}; {update}", create("web"), create("other"))).await;
+    assert_eq!(object_names(&render_spec(&shell, "cat app/web.yaml").await), ["ConfigMap shop/a"]);
+
+    assert_contains_all(&shell.run(&format!("rm app/a.yaml; ! {}", create("new"))).await, &["no objects", "--update"]);
+    assert_contains_all(&shell.run(update).await, &["resume web"]);
+    assert_eq!(render_spec(&shell, "cat app/web.yaml").await["manifests"], json!([]));
+    shell.run("kubectl-clusterrollout render --check app/web.yaml").await;
+}
+
+#[tokio::test]
+async fn update_adds_a_values_file_to_the_recorded_ones() {
+    let template = config_map("a") + "data: {text: '{{ .Values.env }} {{ .Values.tag }}'}";
+    let files = [
+        ("chart/templates/a.yaml", template.as_str()),
+        ("chart/values.yaml", "env: dev"),
+        ("prod.yaml", "{env: prod, tag: v1}"),
+        ("tag.yaml", "tag: v2"),
+    ];
+    let (_dir, shell) = shell_with_files(&files).await;
+    shell.run(&format!("{RENDER_CHART} -f prod.yaml --output-file rollout.yaml")).await;
+    for (flags, expected) in [("", "prod v2"), ("", "prod v2"), ("--reset-values", "dev v2")] {
+        shell.run(&format!("kubectl-clusterrollout render --update rollout.yaml -f tag.yaml {flags}")).await;
+        assert_eq!(render_spec(&shell, "cat rollout.yaml").await["manifests"][0]["data"]["text"], expected);
+    }
+}
+
+#[tokio::test]
+async fn files_from_windows_are_read_like_others() {
+    let (dir, shell) = shell_with_files(&[]).await;
+    let save = |name: &str, text: &str| {
+        let text = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        std::fs::write(dir.path().join(name), text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
+            .unwrap();
+    };
+    save("a.yaml", &(config_map("a") + "data: {text: é}\nothers: [yes, 0644]\n"));
+    save("values.yaml", "nodeSelector: {ssd: 'yes'}\nflag: on\n");
+    let create = "kubectl-clusterrollout render web --path a.yaml -n shop -l env --no-analysis";
+    save("rollout.yaml", &shell.run(&format!("{create} 2>stderr")).await.replace("true\n    - 420", "yes\n    - 0644"));
+    shell
+        .run("kubectl-clusterrollout render --check rollout.yaml; kubectl-clusterrollout render --update rollout.yaml")
+        .await;
+    assert_eq!(render_spec(&shell, "cat rollout.yaml").await, render_spec(&shell, create).await);
+    let values = shell.run("kubectl-clusterrollout permissions -f rollout.yaml --values values.yaml").await;
+    assert_contains_all(&values, &["ssd: \"yes\"", "flag: true"]);
+}
+
+#[tokio::test]
+async fn rollout_that_the_hub_would_refuse_is_not_written() {
+    let (_dir, shell) = shell_with_files(&[("a.yaml", &config_map("a"))]).await;
+    let render =
+        "kubectl-clusterrollout render web --path a.yaml -n shop -l env --soak 9000h --output-file rollout.yaml";
+    assert_contains_all(&shell.run(&format!("! {render} && test ! -e rollout.yaml")).await, &["canary.soak"]);
 }
 
 /// Returns the name of each object, and the variants in its annotation.
@@ -268,13 +330,40 @@ async fn helm_release_has_an_exact_version_and_only_the_values_of_the_user() {
     let render = "kubectl-clusterrollout render web --helm-release --chart web --repo http://ci:hunter@$HOST --version 1.x \
                   -n shop -l env -f values.yaml --variant prod:env=prod:prod.yaml --variant other --set a=1 -- --set-string b=2";
     let spec = render_spec(&shell, render).await;
-    assert_eq!(object_variants(&spec), ["rollout-web all", "web prod", "web other"]);
+    let nulls = &spec["manifests"][1];
+    let name = nulls["metadata"]["name"].as_str().unwrap();
+    assert_eq!(object_variants(&spec), ["rollout-web all", &format!("{name} all"), "web prod", "web other"]);
+    assert_eq!(nulls["data"], json!({"values.yaml": "probe:\n  path: null\n"}));
     assert!(!spec.to_string().contains("hunter"), "{spec}");
-    assert_eq!(spec["manifests"][1]["spec"]["values"]["list"], json!([3]));
-    let release = &spec["manifests"][2]["spec"];
+    assert_eq!(spec["manifests"][2]["spec"]["values"]["list"], json!([3]));
+    let release = &spec["manifests"][3]["spec"];
     assert_eq!(release["chart"]["spec"]["version"], "1.0.0");
-    assert_eq!(release["values"], json!({"a": 1, "b": "2", "list": [1, 2], "probe": {"path": null}}));
+    assert_eq!(release["values"], json!({"a": 1, "b": "2", "list": [1, 2]}));
+    assert_eq!(release["valuesFrom"], json!([{"kind": "ConfigMap", "name": name}]));
     assert_contains_all(&shell.run("cat stderr").await, &[".key ends up in Secret shop/login", "secretRef"]);
+}
+
+/// Flux runs a post-renderer with Kustomize.
+#[tokio::test]
+async fn rule_20_post_renderer_keeps_the_claims_of_a_stateful_set_that_scales_down() {
+    let set = |metadata: &str| {
+        format!(
+            "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {metadata}\nspec:\n  volumeClaimTemplates: [metadata: {{name: a}}]\n  \
+             persistentVolumeClaimRetentionPolicy: {{whenScaled: Delete, whenDeleted: Retain}}\n---\n"
+        )
+    };
+    let sets = set("{name: a}") + &set("{name: b, annotations: {rollout.example.com/allow-data-loss: 'true'}}");
+    let (dir, shell) = shell_with_files(&[("chart/templates/sets.yaml", &sets)]).await;
+    let shell = serve_chart(&shell, dir.path(), Path::new("chart")).await;
+    let render = "kubectl-clusterrollout render web --helm-release --chart web --repo http://$HOST -n shop -l env";
+    let mut kustomization =
+        render_spec(&shell, render).await["manifests"][1]["spec"]["postRenderers"][0]["kustomize"].take();
+    kustomization["resources"] = json!(["chart/templates/sets.yaml"]);
+    std::fs::write(dir.path().join("kustomization.yaml"), kustomization.to_string()).unwrap();
+    let objects: Vec<Value> = crds::yaml::documents(&shell.run("kubectl kustomize .").await).unwrap();
+    let policies: Vec<_> =
+        objects.iter().map(|set| set["spec"]["persistentVolumeClaimRetentionPolicy"].clone()).collect();
+    assert_eq!(policies, ["Retain", "Delete"].map(|policy| json!({"whenScaled": policy, "whenDeleted": "Retain"})));
 }
 
 #[tokio::test]

@@ -48,6 +48,7 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
         (chart::resolve_version(&mut source).await?, render_variants(&source, file.name(), path).await?)
     };
     validate::check_not_empty(&manifests, &original)?;
+    validate::check_overrides(&manifests, &original)?;
 
     if arguments.check.is_none() && !manifests.is_empty() {
         fit_strategy(&mut file, arguments, &manifests)?;

@@ -7,9 +7,9 @@ use crds::{PlannedDeletions, RetainedObject};
 use crate::output::{format_names, wrap};
 
 /// What only the hub's claims and the live objects decide.
-const EXCEPTIONS: &str = "an object is not deleted if another rollout contains it, or if the agent retains it, as it does \
-    with one that it did not create or that owns a volume claim. Services with an address and objects with data are \
-    deleted only after the run succeeds.";
+const EXCEPTIONS: &str = "an object that another rollout contains is handed over instead. The agent may also retain one, \
+    for example if it existed before the rollout, or owns a volume claim. Services with an address and objects with data \
+    are deleted only after the run succeeds.";
 
 /// Lists the deleted and the retained objects of each group of clusters.
 pub(super) fn format_deletions(groups: &[PlannedDeletions]) -> String {

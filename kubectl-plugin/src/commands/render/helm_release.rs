@@ -325,6 +325,20 @@ mod tests {
     }
 
     #[test]
+    fn rule_20_scaling_down_keeps_claims_unless_data_loss_is_allowed() {
+        let [_, mut release] = build_defaults("web", "web", "shop");
+        let mut count_patches = |annotations: Value| {
+            let spec = json!({"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}});
+            let metadata = json!({"name": "db", "annotations": annotations});
+            let set = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec});
+            protect_data(&mut release, &[Manifest(set)]).unwrap();
+            release.0["spec"]["postRenderers"].to_string().matches("whenScaled: Retain").count()
+        };
+        assert_eq!([count_patches(json!({})), count_patches(json!({}))], [1, 1]);
+        assert_eq!(count_patches(json!({ALLOW_DATA_LOSS_ANNOTATION: "true"})), 0);
+    }
+
+    #[test]
     fn removed_flags_and_values_leave_no_fields() {
         let chart = RemoteChart { repository: String::new(), name: "web".into() };
         let [_, mut release] = build_defaults("web", "web", "shop");

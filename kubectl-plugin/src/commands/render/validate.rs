@@ -1,7 +1,8 @@
 //! Checks rendered objects before they are printed or pushed. No message contains the value of a field.
 
 use anyhow::{Result, bail, ensure};
-use crds::{BundleError, Manifest, ManifestBundle, Manifests, SecretError};
+use crds::{BundleError, Manifest, ManifestBundle, Manifests, PatchTarget, SecretError};
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use crate::arguments::RenderSource;
@@ -19,11 +20,26 @@ pub(super) fn check_not_empty(manifests: &[Manifest], original: &Value) -> Resul
     Ok(())
 }
 
+/// Fails if an override in the file patches an object that the render no longer has.
+pub(super) fn check_overrides(manifests: &[Manifest], rollout: &Value) -> Result<()> {
+    for (index, entry) in rollout["spec"]["overrides"].as_array().into_iter().flatten().enumerate() {
+        let Ok(target) = PatchTarget::deserialize(&entry["target"]) else { continue };
+        ensure!(
+            manifests.iter().any(|manifest| target.matches(&manifest.object())),
+            "spec.overrides[{index}] patches {target}, which the source does not have; change or remove the override"
+        );
+    }
+    Ok(())
+}
+
 /// Checks that two renders are equal, and that their objects can be published. Reports all problems at once.
 pub(super) fn check_rendered(manifests: &[Manifest], repeated: &[Manifest], source: &RenderSource) -> Result<()> {
     let mut problems = describe_differences(manifests, repeated);
     if !problems.is_empty() {
         problems.push("Every render would start a new run.".to_owned());
+    }
+    if !manifests.is_empty() && manifests.iter().all(|manifest| manifest.hook().is_some()) {
+        problems.push("the input has only hooks, which need at least one other object".to_owned());
     }
     for manifest in manifests {
         let object = manifest.object();
@@ -172,6 +188,17 @@ mod tests {
         let api_version = format!("{}/{}", crds::GROUP, crds::VERSION);
         let strategy = json!({"apiVersion": api_version, "kind": "RolloutStrategy", "metadata": {"name": "a"}});
         assert!(check(Manifest(strategy)).is_err());
+    }
+
+    #[test]
+    fn hooks_and_overrides_need_an_object() {
+        let mut hook = config_map("a", "");
+        hook.0["metadata"]["annotations"] = json!({"helm.sh/hook": "pre-install"});
+        let hooks = [hook];
+        assert!(check_rendered(&hooks, &hooks, &RenderSource::default()).is_err());
+        let rollout = json!({"spec": {"overrides": [{"target": {"kind": "ConfigMap", "name": "a"}}]}});
+        check_overrides(&[config_map("a", "")], &rollout).unwrap();
+        assert!(check_overrides(&[config_map("b", "")], &rollout).is_err());
     }
 
     #[test]
