@@ -4,6 +4,7 @@
 //! exclude unusable nodes. The [`inspector`] reads the nodes, pods and Events that an assessment needs.
 
 pub mod baseline;
+pub mod builds;
 pub mod causes;
 pub mod crashes;
 mod custom_checks;

@@ -74,6 +74,8 @@ pub use v1alpha1::assignment::on_behalf_of::OnBehalfOf;
 pub use v1alpha1::assignment::pod_canary::{CanaryPods, PodCanarySupport, PodGroup, PodLimit};
 pub use v1alpha1::assignment::pod_state::{PodState, RecentCrash};
 pub use v1alpha1::assignment::revision_pods::RevisionPods;
+pub use v1alpha1::assignment::workload_records::build::ContainerBuild;
+pub use v1alpha1::assignment::workload_records::fingerprint::RevisionFingerprint;
 pub use v1alpha1::assignment::workload_records::{RestartRate, UpdateProgress, WorkloadBaseline, WorkloadRecords};
 pub use v1alpha1::assignment::workload_summary::WorkloadSummary;
 pub use v1alpha1::assignment::{

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+8b518fa2
+    rollout.example.com/release: 0.1.0+2c7c0c57
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -171,6 +171,11 @@ spec:
                 description: The manifests or fields to apply. Mutually exclusive with workload.
                 nullable: true
                 properties:
+                  deleteDeferred:
+                    description: |-
+                      Whether the agent may delete the dropped objects that a rollback could not recreate, such as a Service with its
+                      address. The hub sets this in waves, after the revision has succeeded. Defaults to false.
+                    type: boolean
                   fields:
                     description: Individual fields to set on an existing object, instead of applying objects.
                     nullable: true
@@ -939,6 +944,9 @@ spec:
                     description: The workload's metadata.generation.
                     format: int64
                     type: integer
+                  hasDeferredDeletions:
+                    description: Whether the agent has kept dropped objects until manifests.deleteDeferred permits their deletion.
+                    type: boolean
                   hasDeletedObjects:
                     description: Whether an object that the agent applied for an earlier revision has been deleted. Set only for Observe.
                     type: boolean
@@ -1019,6 +1027,13 @@ spec:
                     - count
                     - message
                     type: object
+                  recognizedRevision:
+                    description: |-
+                      The latest revision, among those that the agent has applied, whose objects are live. Set only for manifests and
+                      fields, and only with Observe or if the objects differ from the assignment.
+                    maxLength: 64
+                    nullable: true
+                    type: string
                   retained:
                     description: What the agent has left in place to protect data.
                     nullable: true
@@ -1093,7 +1108,7 @@ spec:
                       type: string
                     description: |-
                       The requested image, by container, if an admission policy in the cluster rewrote it, for example to use a
-                      registry mirror. The stored image is in images.
+                      registry mirror, or if a rollback added a digest. The stored image is in images.
                     maxProperties: 64
                     type: object
                   scaledToZero:
@@ -1277,6 +1292,103 @@ spec:
                           type: string
                       type: object
                     maxItems: 32
+                    type: array
+                  builds:
+                    description: The builds that the pods ran before the update, for images without a digest. At most 128.
+                    items:
+                      description: What one container of a workload ran before its update.
+                      properties:
+                        container:
+                          default: ''
+                          description: The name of the container or init container.
+                          maxLength: 63
+                          type: string
+                        digests:
+                          default: []
+                          description: The digests in the imageID of the pods, the most common one first. At most 4.
+                          items:
+                            maxLength: 135
+                            type: string
+                          maxItems: 4
+                          type: array
+                        image:
+                          default: ''
+                          description: The image in the pod template, which has no digest.
+                          maxLength: 512
+                          type: string
+                        local:
+                          description: Whether the digests are IDs of the container runtime, by which the image cannot be pulled.
+                          type: boolean
+                        pinned:
+                          description: Whether the tag has moved, so that a rollback adds the first digest to the image.
+                          type: boolean
+                        podImage:
+                          description: The image in the pods, if an admission policy has rewritten it.
+                          maxLength: 512
+                          nullable: true
+                          type: string
+                        replaced:
+                          description: Whether the workload has had another pod template since.
+                          type: boolean
+                        revision:
+                          description: The revision that this rollback restored, if any. The digest stays when that revision is applied again.
+                          maxLength: 64
+                          nullable: true
+                          type: string
+                        template:
+                          default: ''
+                          description: The hash of the pod template.
+                          maxLength: 32
+                          type: string
+                        workload:
+                          default: ''
+                          description: The workload, as KIND NAMESPACE/NAME. A custom resource has no kind.
+                          maxLength: 400
+                          type: string
+                      type: object
+                    maxItems: 128
+                    type: array
+                  buildsRestoredAt:
+                    description: The fence of the last rollback whose pods were seen to run those builds.
+                    nullable: true
+                    properties:
+                      epoch:
+                        description: A counter that increases when the store is restored from a backup or rebuilt.
+                        format: int64
+                        type: integer
+                      generation:
+                        description: The store revision of the assignment. All assignments share one counter.
+                        format: int64
+                        type: integer
+                    required:
+                    - epoch
+                    - generation
+                    type: object
+                  fingerprints:
+                    description: What identifies the objects of the last revisions, oldest first. Set only for manifests and fields. At most 4.
+                    items:
+                      description: The objects that one revision changed, as they were once it was applied.
+                      properties:
+                        objects:
+                          additionalProperties:
+                            type: string
+                          description: The hashes of the objects that it changed or added, if it changed no pod template. All of them must match. At most 8.
+                          maxProperties: 8
+                          type: object
+                        revision:
+                          description: The revision.
+                          maxLength: 64
+                          type: string
+                        templates:
+                          additionalProperties:
+                            type: string
+                          description: The hashes of the pod templates that it changed, by workload. One match identifies the revision. At most 8.
+                          maxProperties: 8
+                          type: object
+                      required:
+                      - revision
+                      type: object
+                    maxItems: 4
                     type: array
                   hadHiddenFault:
                     description: Whether Argo CD or Flux reported unhealthy workloads before the update, whose pods the agent cannot see.

@@ -11,7 +11,7 @@ pub(crate) mod webhook;
 
 use std::sync::Arc;
 
-use crds::{RolloutAssignment, RolloutAssignmentSpec};
+use crds::RolloutAssignmentSpec;
 use kube::ResourceExt as _;
 use rollout_core::{Delivery, MemberInfo, Reachability};
 use store::{EmbeddedStore, Store};
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::cache::hub::HubCache;
 use crate::cache::hub::annotations::variable_annotations;
-use crate::cache::mirror::{Mirror, build_assignment};
+use crate::cache::mirror::Mirror;
 use crate::cache::{SharedHub, SharedMirror};
 use crate::common::clock;
 
@@ -41,21 +41,6 @@ fn min_epoch(store: &Store, stored_epoch: Option<i64>) -> i64 {
 fn has_current_binding(mirror: &Mirror, recipient: &str, assignment: &RolloutAssignmentSpec) -> bool {
     let record = mirror.bindings.record(recipient);
     record.is_none_or(|record| record.binding.serial == assignment.binding.serial && record.duplicate_of.is_none())
-}
-
-/// Returns whether a stored assignment is an update that has succeeded with its run (rule 22).
-fn is_final(mirror: &Mirror, assignment: &RolloutAssignmentSpec) -> bool {
-    let stored = mirror.rollout(&assignment.rollout.uid);
-    stored.is_some_and(|stored| Delivery { assignment, report: None, state: &stored.state }.is_final())
-}
-
-/// Builds the message for a stored assignment. `hub` is the member name of the hub's own agent.
-fn build_message(mirror: &Mirror, assignment: &RolloutAssignmentSpec, hub: &str) -> RolloutAssignment {
-    let mut message = build_assignment(assignment).to_hub(hub);
-    if is_final(mirror, assignment) {
-        message.set_final();
-    }
-    message
 }
 
 /// Returns whether a stored assignment would start an update that a policy blocks, or may block (rule 77).

@@ -3,6 +3,7 @@
 pub(super) mod fields;
 pub(super) mod normalize;
 pub(super) mod order;
+pub(super) mod pins;
 pub(super) mod preserve;
 
 use crds::config_changes::RESTART_ANNOTATION;
@@ -160,6 +161,21 @@ impl DesiredObject {
         self.patch(live).unwrap_or_else(|| self.manifest.unpack())
     }
 
+    /// Replaces what [`Self::next_content`] returns for `live`.
+    pub(crate) fn set_next_content(&mut self, live: &Value, next: Value) {
+        let Some((set, _)) = self.unpack_fields() else {
+            self.manifest = PackedJson::new(next);
+            self.manifest_hash = short_sha256(&self.manifest.json());
+            return;
+        };
+        let set = set.union(&FieldSet::difference(live, &next));
+        let values = PackedJson::new(set.project(&next));
+        let edited = Self::from_fields(&self.object, PackedJson::new(set), values);
+        self.manifest = edited.manifest;
+        self.manifest_hash = edited.manifest_hash;
+        self.fields = edited.fields;
+    }
+
     /// Returns the live replica count if a replacement of the object must keep it, whatever the manifest says.
     pub(crate) fn replicas_for_replacement<'a>(&self, live: &'a Value, manager: &str) -> Option<&'a Value> {
         let count = self.replicas.find(live)?;
@@ -315,6 +331,9 @@ pub fn desired_state(
         if objects.is_empty() {
             return Err(Rejection::Invalid(MANIFESTS_LOST.to_owned()));
         }
+        for target in &mut objects {
+            pins::add_pins(assignment, target);
+        }
         let hash = spec.content_hash().unwrap_or_default();
         return Ok(build_desired_state(hash, objects, state, Source::Payload));
     }
@@ -322,10 +341,11 @@ pub fn desired_state(
     match state.snapshot(snapshot_id) {
         Some(snapshot) => {
             let is_field_patch = spec.manifests.as_ref().is_some_and(|all| all.fields.is_some());
-            let objects = rollback_targets(snapshot)
-                .into_iter()
-                .map(|target| DesiredObject { is_field_patch, ..target })
-                .collect();
+            let mut objects = rollback_targets(snapshot);
+            for target in &mut objects {
+                target.is_field_patch = is_field_patch;
+                pins::add_pins(assignment, target);
+            }
             Ok(build_desired_state(snapshot_id.to_owned(), objects, state, Source::Snapshot))
         }
         // The rollback was requested before anything was applied, or is already complete.

@@ -1,6 +1,7 @@
 //! Compares a rollout's live objects with their desired state and summarizes the result. No I/O.
 
 pub(super) mod completed_jobs;
+mod fingerprints;
 pub(super) mod removed;
 mod undo;
 
@@ -11,7 +12,7 @@ use crds::{CanaryPods, Intent, ObjectRef, OnDrift, RetainedObjects, WorkloadObse
 use field_ownership::{FieldSet, owner_of};
 use serde_json::{Value, json};
 
-use super::desired::{DesiredObject, DesiredObjects, preserve};
+use super::desired::{DesiredObject, DesiredObjects, pins, preserve};
 use super::snapshot::{ManifestState, SavedObject, id};
 use crate::apply::contention::{MAX_REVERTS, WINDOW};
 use crate::apply::state_machine::LiveState;
@@ -223,6 +224,13 @@ impl ManifestDiff<'_> {
         Some((first_manager.to_owned(), format!("{}{omitted}", listed.join(", "))))
     }
 
+    /// Returns the objects that must still be written, or pruned by a rollback.
+    pub fn list_unsynced(&self) -> impl Iterator<Item = &ObjectRef> {
+        let unwritten = self.desired.objects.iter().filter(|target| !self.is_object_in_sync(target));
+        let unpruned = self.desired.to_prune.iter().filter(|_| self.desired.is_rollback);
+        unwritten.map(|target| &target.object).chain(unpruned)
+    }
+
     /// Returns the display name of the first object that differs from its desired state.
     pub fn first_out_of_sync(&self) -> Option<String> {
         let target = self.desired.objects.iter().find(|target| !self.is_object_in_sync(target))?;
@@ -358,7 +366,8 @@ impl ManifestDiff<'_> {
         }
         if let Some(snapshot) = self.state.snapshot(&self.desired.hash) {
             let targets: BTreeMap<_, _> = self.desired.objects.iter().map(|target| (&target.object, target)).collect();
-            let existed = snapshot.objects.iter().filter(|saved| saved.fields.is_some());
+            let existed =
+                snapshot.objects.iter().filter(|saved| saved.fields.is_some() && !self.state.is_held(&saved.object));
             let excluded = existed.clone().filter(|saved| !targets.contains_key(&saved.object));
             parts.extend(excluded.take(MAX_LISTED).map(|saved| format!("not restored: {}", saved.object)));
             let widened = existed.filter(|saved| {
@@ -366,6 +375,7 @@ impl ManifestDiff<'_> {
                     let is_restarted = self.state.config.revisions.contains_key(&saved.object.to_string());
                     !target.is_field_patch
                         && !is_restarted
+                        && pins::find_pins(self.assignment, &saved.object).is_empty()
                         && saved.fields.as_ref() != target.fields.as_ref().map(|(_, values)| values)
                 })
             });
@@ -403,9 +413,21 @@ impl LiveState for ManifestDiff<'_> {
         self.state.has_started(&self.desired.hash, &self.assignment.spec.rollout)
     }
 
+    fn has_only_held_changes(&self) -> bool {
+        !self.state.held.is_empty() && self.list_unsynced().all(|object| self.state.is_held(object))
+    }
+
     fn is_undone(&self, _: &Assignment) -> bool {
-        self.has_previous_state()
+        (self.has_previous_state() || self.has_undone_template())
             && !self.list_drift().iter().any(|(manager, _)| manager.as_deref().is_some_and(is_gitops_manager))
+    }
+
+    fn recognize_revision(&self) -> Option<crds::Revision> {
+        self.find_live_revision()
+    }
+
+    fn next_fingerprints(&self) -> Option<Vec<crds::RevisionFingerprint>> {
+        self.update_fingerprints()
     }
 
     fn health(&self) -> Health {

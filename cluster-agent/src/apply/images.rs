@@ -4,12 +4,13 @@
 
 mod drift;
 mod patch;
-mod plan;
+mod pins;
+pub mod plan;
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use crds::{AssignedWorkload, Intent, ReportOutcome, images_hash};
+use crds::{AssignedWorkload, Intent, ReportOutcome};
 use kube::api::PatchParams;
 
 pub(crate) use self::patch::field_manager_name;
@@ -160,7 +161,7 @@ impl Applier {
         let is_reverted = |name: &String| {
             live.last_image_manager(name, &manager).is_some_and(|other_manager| owner.is_manager(other_manager))
         };
-        let was_applied = assignment.applied_hash() == Some(&images_hash(&desired));
+        let was_applied = assignment.applied_hash() == Some(&plan::assigned_hash(assignment));
         owner.find_conflict(&self.client, assignment, fields, was_applied && desired.keys().any(is_reverted)).await
     }
 

@@ -2,7 +2,9 @@
 //!
 //! Decides the next step from the assignment's spec, its last reported status, and the live state.
 
-use crds::{Intent, OnDrift, PodEvidence, ReportOutcome, WorkloadObservation, WorkloadRecords};
+use crds::{
+    Intent, OnDrift, PodEvidence, ReportOutcome, Revision, RevisionFingerprint, WorkloadObservation, WorkloadRecords,
+};
 
 use crate::cluster::assignment::Assignment;
 use crate::cluster::workload::Recreation;
@@ -41,6 +43,13 @@ pub struct Assessment {
     pub has_progressed: bool,
 }
 
+impl Assessment {
+    /// Returns the records for the next status, which start as the stored ones.
+    pub fn records_mut(&mut self, assignment: &Assignment) -> &mut WorkloadRecords {
+        self.workload_records.get_or_insert_with(|| assignment.workload_records().cloned().unwrap_or_default())
+    }
+}
+
 /// A failure that is recorded in the status because later reconciles depend on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -63,8 +72,21 @@ pub trait LiveState {
     /// Returns true if the agent has started applying the desired state, so that the live state may include its own
     /// changes.
     fn has_started_apply(&self) -> bool;
-    /// Returns true if a field manager other than Argo CD or Flux has restored the previous state.
+    /// Returns true if all that differs are objects whose last change has been waiting for pods or for a hook.
+    fn has_only_held_changes(&self) -> bool {
+        false
+    }
+    /// Returns true if a field manager other than Argo CD or Flux has restored the previous state, or if
+    /// `kubectl rollout undo` has restored any pod template.
     fn is_undone(&self, assignment: &Assignment) -> bool;
+    /// Returns the revision of the live objects, if the agent has applied it before. The hub recognizes images by itself.
+    fn recognize_revision(&self) -> Option<Revision> {
+        None
+    }
+    /// Returns the fingerprints to store once the live state matches the desired state, or `None` if they are unchanged.
+    fn next_fingerprints(&self) -> Option<Vec<RevisionFingerprint>> {
+        None
+    }
     /// Assesses the health of the live state.
     fn health(&self) -> Health;
     /// Returns the identifiers of completed Jobs, or `None` if the target cannot contain Jobs.
@@ -96,12 +118,13 @@ pub enum NextStep {
 pub fn next_step(assignment: &Assignment, live: &impl LiveState) -> NextStep {
     let spec = &assignment.spec;
     let health = live.health();
-    let report = |outcome, message: String| {
-        NextStep::Report(build_assessment(assignment, Some(health.observation.clone()), outcome, message))
-    };
+    let observe =
+        || WorkloadObservation { recognized_revision: live.recognize_revision(), ..health.observation.clone() };
+    let report =
+        |outcome, message: String| NextStep::Report(build_assessment(assignment, Some(observe()), outcome, message));
     if spec.intent == Intent::Observe {
         let mut observed =
-            build_assessment(assignment, Some(health.observation), ReportOutcome::Observed, health.message);
+            build_assessment(assignment, Some(observe()), ReportOutcome::Observed, health.message.clone());
         // The hub now knows that the update is gone, so its next `Apply` is a new one.
         observed.applied_hash.take_if(|hash| *hash == live.desired_hash() && is_undone(assignment, live));
         return NextStep::Report(observed);
@@ -116,10 +139,12 @@ pub fn next_step(assignment: &Assignment, live: &impl LiveState) -> NextStep {
     }
     let hash = live.desired_hash();
     if live.is_in_sync() {
-        return NextStep::Report(Assessment {
-            completed_jobs: live.completed_jobs(),
-            ..assess_in_sync(assignment, &health, hash)
-        });
+        let mut assessment =
+            Assessment { completed_jobs: live.completed_jobs(), ..assess_in_sync(assignment, &health, hash) };
+        if let Some(fingerprints) = live.next_fingerprints() {
+            assessment.records_mut(assignment).fingerprints = fingerprints;
+        }
+        return NextStep::Report(assessment);
     }
     // The agent has restored the old template itself, so that is no drift.
     match health.recreation {
@@ -131,11 +156,17 @@ pub fn next_step(assignment: &Assignment, live: &impl LiveState) -> NextStep {
     if spec.on_drift == OnDrift::Report {
         return report(ReportOutcome::Drifted, live.drift_message(assignment));
     }
+    if assignment.applied_hash() == Some(&hash) && live.has_only_held_changes() {
+        return NextStep::Apply { drifted: false };
+    }
     if assignment.is_overdue && !assignment.is_self_reverted() {
         return NextStep::Report(assess_deadline_exceeded(assignment, health.observation));
     }
     let drifted = assignment.applied_hash() == Some(&hash);
+    // After these outcomes, only a user's request brings an assignment that repairs drift.
+    let is_requested = matches!(assignment.last_outcome(), Some(ReportOutcome::Drifted | ReportOutcome::Contended));
     if drifted
+        && !is_requested
         && assignment.allows_undo
         && assignment.effective_intent() == Intent::Apply
         && is_undone(assignment, live)

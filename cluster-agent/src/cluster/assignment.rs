@@ -106,7 +106,8 @@ pub struct Assignment {
     /// Whether drift has been repaired so often recently that the next change will not be repaired. Set by the
     /// reconciler.
     pub repairs_exhausted: bool,
-    /// Whether an update that is undone by hand stays undone. It does until the hub has marked the assignment as final.
+    /// Whether an update that is undone by hand stays undone. It does unless the deadline has expired. Set by the
+    /// reconciler.
     pub allows_undo: bool,
     /// Jobs that are known to have finished and been deleted, in addition to those in the status. Set by the
     /// reconciler.
@@ -139,7 +140,7 @@ impl Assignment {
             status: assignment.status.clone(),
             is_overdue: false,
             repairs_exhausted: false,
-            allows_undo: !assignment.is_final(),
+            allows_undo: true,
             finished_jobs: Vec::new(),
             bundled: BundledObjects::default(),
             unsaved_changes: None,
@@ -230,6 +231,11 @@ impl Assignment {
     /// Returns the faults that the workloads had before the update (rule 86).
     pub fn baselines(&self) -> &[WorkloadBaseline] {
         self.workload_records().map_or(&[], |records| &records.baselines)
+    }
+
+    /// Returns the builds that the pods ran before the update (rule 30).
+    pub fn builds(&self) -> &[crds::ContainerBuild] {
+        self.workload_records().map_or(&[], |records| &records.builds)
     }
 
     /// Returns true if the live state becomes the baseline, as it becomes the previous state. If v3 supersedes a broken
@@ -325,12 +331,8 @@ pub fn apply_body(assignment: &RolloutAssignment, current: Option<&RolloutAssign
         .filter(same_revision)
         .and_then(|current| parse_revision_since(current.annotations()))
         .unwrap_or(spec.fence);
-    let mut annotations =
+    let annotations =
         BTreeMap::from([(SPEC_HASH_ANNOTATION, spec_hash(spec)), (REVISION_SINCE_ANNOTATION, first_fence.to_string())]);
-    // A delayed copy of the same assignment may lack the annotation.
-    if assignment.is_final() || current.is_some_and(|current| current.spec.fence == spec.fence && current.is_final()) {
-        annotations.insert(RolloutAssignment::FINAL_ANNOTATION, "true".to_owned());
-    }
     let mut metadata = serde_json::json!({"name": spec.rollout.name, "annotations": annotations});
     if let Some(current) = current {
         metadata["uid"] = serde_json::json!(current.metadata.uid);
@@ -471,13 +473,11 @@ mod tests {
     }
 
     #[test]
-    fn rule_22_assignment_stays_final_until_its_next_fence() {
-        let mut sent = assignment(5);
-        sent.set_final();
-        let stored: RolloutAssignment = serde_json::from_value(apply_body(&sent, None)).unwrap();
+    fn rule_22_annotation_of_an_earlier_release_does_not_prevent_an_undo() {
+        let mut stored = accepted(&assignment(5).spec, None);
+        stored.annotations_mut().insert("rollout.example.com/final".to_owned(), "true".to_owned());
         let read = Assignment::from_object(&stored);
-        assert!(read.is_intact && !read.allows_undo);
-        assert_eq!([5, 6].map(|fence| accepted(&assignment(fence).spec, Some(&stored)).is_final()), [true, false]);
+        assert!(read.is_intact && read.allows_undo);
     }
 
     #[test]

@@ -195,6 +195,17 @@ impl Workload {
         is_handed_over || managers.iter().any(|manager| manager.starts_with(crds::WORKLOAD_MANAGER_PREFIX))
     }
 
+    /// Returns true if `kubectl rollout undo` has set a container's image.
+    pub fn is_image_set_by_undo(&self, container: &str) -> bool {
+        let mut entries = self.managed_fields.iter().filter(|entry| {
+            is_rollout_undo(
+                entry.manager.as_deref().unwrap_or_default(),
+                entry.operation.as_deref().unwrap_or_default(),
+            )
+        });
+        entries.any(|entry| containers_with_owned_image(entry).iter().any(|name| name == container))
+    }
+
     /// Returns the field manager other than `own_manager` that last set a container's image, if any.
     pub fn last_image_manager(&self, container: &str, own_manager: &str) -> Option<&str> {
         let others = self.managed_fields.iter().filter(|entry| entry.manager.as_deref() != Some(own_manager));
@@ -286,6 +297,12 @@ impl Workload {
             managed_fields: metadata.managed_fields.clone().unwrap_or_default(),
         }
     }
+}
+
+/// Returns true if a managed fields entry for a pod template is that of `kubectl rollout undo`. Every other command that
+/// updates a template names its own field manager, such as `kubectl-set`, and a server-side apply has another operation.
+pub fn is_rollout_undo(manager: &str, operation: &str) -> bool {
+    matches!(manager, "kubectl" | "kubectl.exe") && operation == "Update"
 }
 
 /// Returns the containers whose image a managed fields entry owns.

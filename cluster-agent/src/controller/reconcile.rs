@@ -314,7 +314,9 @@ impl Reconciler {
             return Ok(Requeue::Backoff);
         };
         let assignment = rollback_checked.as_deref().unwrap_or(assignment);
-        Box::pin(self.pod_tracker.assess(&self.applier, assignment, &footprint, &mut assessment)).await?;
+        let has_new_pin =
+            Box::pin(self.pod_tracker.assess(&self.applier, assignment, &footprint, &mut assessment)).await?;
+        let requeue_at = has_new_pin.then(Instant::now).or(requeue_at);
         if let Some(observed) = &mut assessment.workload {
             observed.lacks_readiness_probe = footprint.lacks_readiness_probe;
             observed.target_namespaces = footprint.target_namespaces();

@@ -1,6 +1,6 @@
 //! Finds the pods and namespaces that an object deploys, directly or through Argo CD or Flux. No I/O.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crds::{AssignedWorkload, MeasuredWorkload, WorkloadBaseline, WorkloadKind};
@@ -65,6 +65,10 @@ pub struct PodSet {
     /// The name of the workload.
     pub name: String,
     pub(super) uid: String,
+    /// The images in the pod template, by container.
+    pub images: BTreeMap<String, String>,
+    /// The hash of the pod template.
+    pub(super) template: String,
     /// The counts in the workload's status, if they are current.
     pub counts: Option<PodCounts>,
     /// True if the workload's controller has not observed its latest spec.
@@ -101,6 +105,8 @@ impl PodSet {
             selector: Selector::try_from(live.selector.clone()).ok()?.to_string(),
             name: name.to_owned(),
             uid: live.uid.clone(),
+            images: live.images(),
+            template: live.template_hash.clone(),
             counts: PodCounts::of_workload(live),
             is_status_stale: live.observed_generation < live.generation,
             is_rolling: live.strategy != Strategy::OnDelete && !live.is_paused && has_outdated_pods(live),
@@ -144,7 +150,13 @@ impl PodSet {
         let selector = find_selector(object)?;
         let is_status_stale = is_status_stale(object);
         let counts = if is_status_stale { None } else { PodCounts::of_custom_resource(object) };
+        let containers = items_at(object, "/spec/template/spec/containers")
+            .chain(items_at(object, "/spec/template/spec/initContainers"));
+        let to_entry =
+            |container| (string_at(container, "/name").to_owned(), string_at(container, "/image").to_owned());
         Some(Self {
+            images: containers.map(to_entry).collect(),
+            template: crds::short_sha256(&object["spec"]["template"].to_string()),
             namespace: namespace?,
             selector,
             name: name?,

@@ -10,6 +10,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use serde::Serialize;
 
+use super::builds::RunningBuild;
 use super::causes::{awaits_first_pull, describe_unready_pod, format_exit, phase, restarts_always};
 use super::evidence::{FailedPod, container_statuses, waiting_reason};
 use super::footprint::{ARGO_ROLLOUT_SELECTOR, Footprint, PodSet};
@@ -97,6 +98,8 @@ pub struct PodFacts {
     /// The init containers that have completed after a restart. They cannot crash again, so `containers` omits them.
     pub(super) completed_inits: Vec<CompletedInit>,
     pub(super) unready: Option<Box<FailedPod>>,
+    /// What the containers have started.
+    pub(super) builds: Vec<RunningBuild>,
 }
 
 /// An init container that has completed after a restart.
@@ -182,6 +185,7 @@ impl PodFacts {
             containers: restarts,
             completed_inits: init.filter_map(CompletedInit::of).collect(),
             unready: describe_unready_pod(pod),
+            builds: RunningBuild::list(pod),
         }
     }
 

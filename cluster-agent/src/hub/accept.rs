@@ -309,11 +309,8 @@ impl Acceptor {
     ) -> AcceptResult {
         let spec = &assignment.spec;
         current.iter().try_for_each(check_format).map_err(|error| Error::Rejected { message: with_causes(&error) })?;
-        let is_stored = |current: &RolloutAssignment| {
-            current.spec == *spec
-                && (current.is_final() || !assignment.is_final())
-                && Assignment::from_object(current).is_intact
-        };
+        let is_stored =
+            |current: &RolloutAssignment| current.spec == *spec && Assignment::from_object(current).is_intact;
         match &current {
             Some(current) if is_stored(current) => {
                 // The webhook of another pod may have stored it.

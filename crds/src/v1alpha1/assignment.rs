@@ -406,9 +406,9 @@ pub enum ReportOutcome {
     /// A hook of an earlier change is still running. An update has changed nothing yet, and a rollback has yet to restore
     /// the objects that the hook may need. The message names the hook. The deadline of an update is suspended.
     WaitingForHook,
-    /// Another field manager has returned the cluster to its previous state before the update was final, for example
-    /// with kubectl rollout undo. The message names the manager. The agent removes any pod canary, and does not apply
-    /// the revision again until the cluster has been observed. The deadline is suspended.
+    /// Another field manager has returned the cluster to its previous state, or kubectl rollout undo has restored any
+    /// earlier pod template. The message names the manager. The agent removes any pod canary, and does not apply the
+    /// revision again until the cluster has been observed. The deadline is suspended.
     Undone,
 }
 
@@ -452,7 +452,7 @@ pub struct WorkloadObservation {
     #[schemars(extend("maxProperties" = 64))]
     pub images: CopyOnWrite<BTreeMap<String, String>>,
     /// The requested image, by container, if an admission policy in the cluster rewrote it, for example to use a
-    /// registry mirror. The stored image is in images.
+    /// registry mirror, or if a rollback added a digest. The stored image is in images.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     pub rewritten: BTreeMap<String, String>,
@@ -477,6 +477,9 @@ pub struct WorkloadObservation {
     /// Whether an object that the agent applied for an earlier revision has been deleted. Set only for Observe.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_deleted_objects: bool,
+    /// Whether the agent has kept dropped objects until manifests.deleteDeferred permits their deletion.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_deferred_deletions: bool,
     /// What the agent has left in place to protect data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retained: Option<Box<RetainedObjects>>,
@@ -546,6 +549,10 @@ pub struct WorkloadObservation {
     /// Set only with Observe.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub inherits_previous: bool,
+    /// The latest revision, among those that the agent has applied, whose objects are live. Set only for manifests and
+    /// fields, and only with Observe or if the objects differ from the assignment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recognized_revision: Option<Revision>,
 }
 
 /// The objects that an agent has not pruned or not fully restored.
@@ -583,20 +590,6 @@ impl WorkloadObservation {
 }
 
 impl RolloutAssignment {
-    /// The annotation of an Apply whose run has succeeded. A return to the previous state is then ordinary drift. It is
-    /// set on delivery and is not part of the spec, so that a success needs no new fence and no new reports.
-    pub const FINAL_ANNOTATION: &str = "rollout.example.com/final";
-
-    /// Returns whether the assignment has [`Self::FINAL_ANNOTATION`].
-    pub fn is_final(&self) -> bool {
-        self.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(Self::FINAL_ANNOTATION))
-    }
-
-    /// Adds [`Self::FINAL_ANNOTATION`].
-    pub fn set_final(&mut self) {
-        self.metadata.annotations.get_or_insert_default().insert(Self::FINAL_ANNOTATION.into(), "true".into());
-    }
-
     /// Converts the assignment to the form that the hub's agent receives, where `hub` is that agent's member name. An
     /// assignment for an object in the member is returned unchanged.
     #[must_use]

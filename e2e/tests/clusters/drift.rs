@@ -1,6 +1,9 @@
 //! Image drift on a member. It is repaired or only reported, depending on the rollout's state. A field manager that
 //! keeps changing the image wins and is named in the status.
 
+mod member_restore;
+mod undo_after_success;
+
 use crate::common::{
     BAD, CANARY, V1, V2, V3, WEST, apply, assert_contains_all, assert_fails, assignment, checkout_states,
     delete_and_withdraw, eventually, kubectl_on, member_kubectl, members_with, rollout, rollout_of, set_image_manually,
@@ -44,14 +47,14 @@ fn rule_22_unrepaired_drift_is_never_plain_succeeded_and_retry_restores_the_revi
     shared::TWO.run(async |playground| {
         apply(playground, &checkout(V2, 60)).await;
         wait_for_phase(playground, "checkout", Phase::Succeeded).await;
-        // An old deploy job applies the original manifest, until the agent gives up.
-        let original = samples::workload(WorkloadKind::Deployment, "checkout", "v1");
+        // An old deploy job applies its own manifest, until the agent gives up. A return to v1 would be an undo.
+        let original = samples::workload(WorkloadKind::Deployment, "checkout", "v3");
         for _ in 0..3 {
             wait_for_image(playground, CANARY, V2).await;
             member_kubectl(playground, CANARY).ok_with_input(&["apply", "-f", "-"], &original).await.unwrap();
         }
         wait_for_reason(playground, "checkout", "Drifted").await;
-        assert_eq!(members_with(playground, V1).await, [CANARY]);
+        assert_eq!(members_with(playground, V3).await, [CANARY]);
         let plugin = playground.plugin();
         assert_contains_all(&plugin.ok(&["get"]).await.unwrap(), &["Succeeded (drifted)", "Drifted"]);
         let expected = [CANARY, "kubectl-client-side-apply", "clusterrollout retry checkout"];

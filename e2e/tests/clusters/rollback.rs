@@ -1,5 +1,7 @@
 //! A bad image on three members. The updated member rolls back to its own previous image, and the others are unchanged.
 
+mod moved_tags;
+
 use crate::common::canary::checkout;
 use crate::common::{
     BAD, CANARY, V1, V2, V3, WEST, apply, assert_only_rolled_back, checkout_states, members_with, rollout_of,

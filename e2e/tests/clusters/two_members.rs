@@ -151,7 +151,7 @@ async fn agent_enforces_workload_without_controllers(playground: &Playground) {
     controllers::stop_all(playground).await;
     let agent = format!("{EAST}/agent");
     playground.stop_part(&agent).await.unwrap();
-    set_image_manually(playground, EAST, V1).await;
+    set_image_manually(playground, EAST, "registry.example.com/checkout:debug").await;
     // The agent becomes ready without the hub.
     playground.start_part(&agent).await.unwrap();
     wait_for_image(playground, EAST, V2).await;

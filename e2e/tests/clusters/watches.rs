@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::common::{
-    BAD, EAST, Fleet, V1, V2, V3, apply, kubectl_on, member_kubectl, members_with, rollout, rollout_of,
-    set_image_manually, start_fleet, stop_fleet, wait_for_image, wait_for_output, wait_for_phase, wait_for_run,
+    BAD, EAST, Fleet, V2, V3, apply, kubectl_on, member_kubectl, members_with, rollout, rollout_of, set_image_manually,
+    start_fleet, stop_fleet, wait_for_image, wait_for_output, wait_for_phase, wait_for_run,
 };
 
 const STRATEGY: &str = "{progressDeadlineSeconds: 10, canary: {steps: [{setWeight: 100}], soak: 0}}";
@@ -84,7 +84,7 @@ async fn rule_22_drift_is_repaired_and_a_bad_release_rolls_back_without_watch_ev
     for afterward in [None, Some("/")] {
         *dropped.lock() = Some("/");
         kubectl_on(&playground, EAST, &["delete", "configmap/settings", "-n=shop"]).await;
-        set_image_manually(&playground, EAST, V1).await;
+        set_image_manually(&playground, EAST, "registry.example.com/checkout:debug").await;
         *dropped.lock() = afterward;
         wait_for_image(&playground, EAST, V2).await;
         wait_for_output(&member_kubectl(&playground, EAST), &get, "settings").await;

@@ -2,7 +2,7 @@
 
 use crds::Phase;
 
-use crate::cluster::{push_release, shell};
+use crate::cluster::{kubectl, push_release, replace_registry, shell};
 use crate::common::assert_contains_all;
 use crate::workload::{NO_PAUSE, Workload};
 
@@ -42,6 +42,39 @@ async fn oom_killed_container_is_rolled_back() {
 async fn stuck_stateful_set_pod_is_replaced_in_the_rollback() {
     push_release("ledger", "--exit-code=4").await;
     assert_rolled_back("StatefulSet", "ledger", &["exit code 4"]).await;
+}
+
+/// CI pushes a build under its version and under the tag that the pods run.
+#[tokio::test]
+async fn rollback_restores_the_build_of_a_moved_tag() {
+    let pull_always =
+        |manifest: &str| manifest.replace("        env:", "        imagePullPolicy: Always\n        env:");
+    let workload = Workload::create_edited("Deployment", "moving", 0, pull_always).await;
+    push_release("moving", "--health=ok").await;
+    let image = replace_registry("registry.example.com/checkout:moving");
+    shell().run(&format!("kubectl set image -n shop deployment/moving app={image}")).await;
+    workload.wait_until_running("moving").await;
+    let get = [
+        "get",
+        "pods",
+        "-n",
+        "shop",
+        "-l",
+        "app=moving",
+        "-o=jsonpath={.items[*].status.containerStatuses[0].imageID}",
+    ];
+    let old_build = kubectl().ok(&get).await.unwrap();
+    let (_, digest) = old_build.split_once('@').expect(&old_build);
+
+    for tag in ["moving", "moved"] {
+        push_release(tag, "--error-ratio=0.5").await;
+    }
+    workload.roll_out("moved", "{canary: {steps: [{setWeight: 100, approval: Required}]}}", None).await;
+    workload.wait_for_reason("Approval").await;
+    shell().run("kubectl clusterrollout abort moving --reason errors").await;
+    workload.expect_outcome(Phase::RolledBack, &format!("moving@{digest}")).await;
+    assert_eq!(kubectl().ok(&get).await.unwrap(), old_build);
+    workload.delete().await;
 }
 
 #[tokio::test]

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use crds::{Fence, Intent, RolloutAssignment, RolloutAssignmentSpec};
 
-use super::{build_message, has_current_binding, is_blocked_by_policy, is_final, manifests};
+use super::{has_current_binding, is_blocked_by_policy, manifests};
 use crate::cache::hub::HubCache;
-use crate::cache::mirror::Mirror;
+use crate::cache::mirror::{Mirror, build_assignment};
 
 /// Maximum number of assignments per write. Without manifests they fit in one TLS record.
 const MAX_BATCH: usize = 16;
@@ -38,21 +38,13 @@ pub(super) struct Backlog {
     withheld: Vec<Unsent>,
     /// Updates that a policy blocks.
     blocked: Vec<Unsent>,
-    /// Updates that were sent, and are sent again once they are final. At most one for each assignment.
-    provisional: Vec<Unsent>,
 }
 
 impl Backlog {
-    /// Queues the assignments that were written or have become final since the last call. The mirror must be consistent.
+    /// Queues the assignments that were written since the last call. The mirror must be consistent.
     ///
     /// Assignments before `epoch` predate a store restore or rewind. They may be obsolete and are skipped.
     pub fn refill(&mut self, mirror: &Mirror, member: &str, hub_member: &str, epoch: i64) {
-        let has_ended = |sent: &mut Unsent| sent.find(mirror, member).is_none_or(|spec| is_final(mirror, spec));
-        let ended = self.provisional.extract_if(.., has_ended);
-        self.others.extend(ended.filter(|sent| sent.find(mirror, member).is_some()));
-        if self.provisional.is_empty() {
-            self.provisional.shrink_to_fit();
-        }
         // Generations can restart in a new epoch.
         let after = self.cursor.max(Fence { epoch, generation: 0 });
         let own = mirror.assignments_since(member, after.generation).filter(|own| own.on_behalf_of.is_none());
@@ -91,11 +83,7 @@ impl Backlog {
                 } else if is_blocked_by_policy(hub, mirror, assignment) {
                     self.blocked.push(unsent);
                 } else if manifests::is_supported_by_agent(mirror, member, assignment) {
-                    let message = build_message(mirror, assignment, member);
-                    if assignment.intent == Intent::Apply && !message.is_final() {
-                        self.provisional.push(unsent);
-                    }
-                    batch.push(message);
+                    batch.push(build_assignment(assignment).to_hub(member));
                 } else {
                     tracing::warn!(
                         rollout = unsent.rollout,

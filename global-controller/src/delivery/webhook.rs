@@ -13,6 +13,7 @@ use tracing::Instrument as _;
 use super::{AssignmentSource, manifests, min_epoch};
 use crate::cache::bus::{DirtySet, Subscription};
 use crate::cache::enrollment::{MemberOnHub, certificates_valid_from, current_record};
+use crate::cache::mirror::build_assignment;
 use crate::common::backoff::Backoff;
 use crate::common::metrics::Metrics;
 use crate::common::{clock, fault};
@@ -179,7 +180,7 @@ impl Pusher {
         let is_supported = manifests::is_supported_by_agent(&mirror, recipient, assignment);
         let has_reported = mirror.report(member, rollout).is_some_and(|entry| entry.value().fence >= assignment.fence);
         let url = format!("{}/reconcile", endpoint.trim_end_matches('/'));
-        let assignment_to_send = || super::build_message(&mirror, assignment, &self.source.hub.hub_member_name);
+        let assignment_to_send = || build_assignment(assignment).to_hub(&self.source.hub.hub_member_name);
         (is_supported && !has_reported && super::has_current_binding(&mirror, recipient, assignment))
             .then(|| (recipient.to_owned(), valid_from, url, assignment_to_send()))
     }

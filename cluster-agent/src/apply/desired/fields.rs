@@ -48,6 +48,7 @@ pub(crate) fn resolve_images(
     let target = desired.objects.iter_mut().find(|target| target.is_field_patch);
     if let Some((target, live)) = target.zip(live_objects.value(&fields.object)) {
         *target = desired_patch(&with_resolved_images(fields, &live)?)?;
+        super::pins::add_pins(assignment, target);
     }
     Ok(())
 }

@@ -370,3 +370,22 @@ fn rule_22_only_a_return_to_the_snapshot_is_an_undo() {
     assert!(!is_undone("0", json!({"x": "0"}), "kustomize-controller"), "GitOps");
     assert!(!is_undone("1", json!({"x": "1"}), "kubectl-edit"), "the revision does not change the object");
 }
+
+#[test]
+fn rule_30_objects_of_an_earlier_revision_are_recognized() {
+    let with_value = |value: &str| Case::applied(Some(owned_config_map("a", "u1", json!({"x": value}))));
+    let records = with_value("1").assessment().workload_records.unwrap();
+    let recognize = |value: &str| {
+        with_value(value).with_diff(|assignment, diff| {
+            let mut assignment = assignment.clone();
+            assignment.spec.intent = Intent::Observe;
+            assignment.status.as_mut().unwrap().workload_records = Some(Box::new(records.clone()));
+            let NextStep::Report(observed) = next_step(&assignment, &ManifestDiff { assignment: &assignment, ..*diff })
+            else {
+                panic!()
+            };
+            observed.workload.unwrap().recognized_revision
+        })
+    };
+    assert_eq!((recognize("1"), recognize("9")), (Some(manifest_assignment().spec.revision), None));
+}

@@ -1,15 +1,17 @@
 //! Recognizes objects that someone has returned to their snapshot (rule 22). No I/O.
 
+use field_ownership::{entry_fields, entry_string, managed_entries};
 use serde_json::Value;
 
 use super::ManifestDiff;
 use crate::apply::desired::DesiredObject;
+use crate::cluster::workload::is_rollout_undo;
 use crate::common::packed::PackedJson;
 
 /// The JSON pointer to the part of a workload that `kubectl rollout undo` restores.
-const TEMPLATE: &str = "/spec/template";
+pub(super) const TEMPLATE: &str = "/spec/template";
 /// The JSON pointer to a whole object.
-const WHOLE: &str = "";
+pub(super) const WHOLE: &str = "";
 
 impl ManifestDiff<'_> {
     /// Returns true if a workload has the pod template of the snapshot.
@@ -29,6 +31,23 @@ impl ManifestDiff<'_> {
             && targets.iter().all(|target| self.is_live_as_saved(target, WHOLE) != Some(false))
     }
 
+    /// Returns true if `kubectl rollout undo` has changed a pod template. That template is older than the snapshot if the
+    /// last revision left it alone, or with `--to-revision`.
+    pub(super) fn has_undone_template(&self) -> bool {
+        let workloads = self.desired.objects.iter().filter(|target| target.has_pod_template);
+        workloads.filter(|target| !self.is_object_in_sync(target)).any(|target| {
+            let Some(live) = self.live_objects.value(&target.object) else { return false };
+            let Some((set, expected)) = self.expected_fields(target) else { return false };
+            let mut changed = set.changed_paths(&expected, &set.project(&live));
+            changed.extend(self.list_restored_fields(target));
+            changed.retain(|path| path.starts_with(&["spec", "template"]));
+            managed_entries(&live)
+                .filter(|entry| is_rollout_undo(entry_string(entry, "manager"), entry_string(entry, "operation")))
+                .map(entry_fields)
+                .any(|owned| changed.iter().any(|path| owned.contains_path(path)))
+        })
+    }
+
     /// Returns true if the revision changes a part of an object, and that part is as in the snapshot.
     fn has_lost_update(&self, target: &DesiredObject, part: &str) -> bool {
         let predicted = self.predicted.get(&target.object).map(PackedJson::unpack);
@@ -40,7 +59,7 @@ impl ManifestDiff<'_> {
             && (is_changed || self.list_restored_fields(target).iter().any(|path| path.starts_with(&names)))
     }
 
-    fn is_live_as_saved(&self, target: &DesiredObject, part: &str) -> Option<bool> {
+    pub(super) fn is_live_as_saved(&self, target: &DesiredObject, part: &str) -> Option<bool> {
         self.is_as_saved(target, &self.live_objects.value(&target.object)?, part)
     }
 

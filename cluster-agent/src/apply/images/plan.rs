@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crds::{Intent, ReportOutcome, images_hash};
 
-use super::{drift, patch};
+use super::{drift, patch, pins};
 use crate::apply::state_machine::{self, Assessment, LiveState, NO_PREVIOUS_STATE, NextStep, SCHEMA_PRUNED};
 use crate::cluster::assignment::{Assignment, Target};
 use crate::cluster::gitops::is_gitops_manager;
@@ -30,6 +30,9 @@ pub enum ImageStep {
 /// A live workload, compared with the desired images.
 struct ImageDiff<'a> {
     workload: &'a Workload,
+    /// The images that the hub has assigned.
+    assigned: &'a BTreeMap<String, String>,
+    /// The same with the digests that a rollback has pinned.
     desired: &'a BTreeMap<String, String>,
     /// The workload's display name.
     target: &'a str,
@@ -37,7 +40,7 @@ struct ImageDiff<'a> {
 
 impl LiveState for ImageDiff<'_> {
     fn desired_hash(&self) -> String {
-        images_hash(self.desired)
+        images_hash(self.assigned)
     }
 
     fn is_in_sync(&self) -> bool {
@@ -56,13 +59,20 @@ impl LiveState for ImageDiff<'_> {
     fn is_undone(&self, assignment: &Assignment) -> bool {
         let own_manager = patch::field_manager_name(&assignment.spec.rollout.name);
         let changed = self.desired.iter().filter(|(name, image)| self.workload.images().get(*name) != Some(*image));
+        let is_previous = runs_previous_images(assignment, self.workload)
+            || changed.clone().any(|(name, _)| self.workload.is_image_set_by_undo(name));
         let mut managers = changed.filter_map(|(name, _)| self.workload.last_image_manager(name, &own_manager));
-        runs_previous_images(assignment, self.workload) && !managers.any(is_gitops_manager)
+        is_previous && !managers.any(is_gitops_manager)
     }
 
     /// Prefixes the cause with the workload's name, because the hub shows the cause on its own.
     fn health(&self) -> Health {
-        let workload_health = health(self.workload);
+        let mut workload_health = health(self.workload);
+        // The hub knows no pins, and confirms a rollback by the images that it has assigned.
+        if self.is_in_sync() {
+            let pinned = self.assigned.iter().filter(|(name, image)| self.desired.get(*name) != Some(*image));
+            workload_health.observation.rewritten.extend(pinned.map(|(name, image)| (name.clone(), image.clone())));
+        }
         Health { cause: workload_health.cause.map(|cause| format!("{}: {cause}", self.target)), ..workload_health }
     }
 
@@ -98,7 +108,7 @@ pub fn plan_image_step(assignment: &Assignment, live: Option<&Workload>) -> Imag
     let Some(workload) = live else {
         return report(ReportOutcome::WorkloadMissing, format!("{target} does not exist"));
     };
-    let Some(images) = desired_images(assignment) else {
+    let Some((assigned, mut images)) = assigned_images(assignment).zip(desired_images(assignment)) else {
         return report(ReportOutcome::Rejected, NO_PREVIOUS_STATE.to_owned());
     };
     let inherits_previous = inherits_previous(assignment, workload);
@@ -122,7 +132,8 @@ pub fn plan_image_step(assignment: &Assignment, live: Option<&Workload>) -> Imag
             ),
         );
     }
-    match state_machine::next_step(assignment, &ImageDiff { workload, desired: &images, target: &target.to_string() }) {
+    let diff = ImageDiff { workload, assigned: &assigned, desired: &images, target: &target.to_string() };
+    match state_machine::next_step(assignment, &diff) {
         NextStep::Report(mut report) => {
             if report.outcome == ReportOutcome::Observed
                 && let Some(observed) = report.workload.as_mut()
@@ -131,7 +142,12 @@ pub fn plan_image_step(assignment: &Assignment, live: Option<&Workload>) -> Imag
             }
             ImageStep::Report(Box::new(report))
         }
-        NextStep::Apply { drifted } => ImageStep::Apply { images, drifted },
+        NextStep::Apply { drifted } => {
+            if !drifted && assignment.effective_intent() == Intent::Apply {
+                pins::remove_pins(assignment, workload, &mut images);
+            }
+            ImageStep::Apply { images, drifted }
+        }
     }
 }
 
@@ -157,6 +173,20 @@ pub fn build_assessment(
 
 /// Returns the currently desired images, or `None` for a rollback without a previous state.
 pub fn desired_images(assignment: &Assignment) -> Option<BTreeMap<String, String>> {
+    let mut images = assigned_images(assignment)?;
+    if assignment.effective_intent() == Intent::Rollback {
+        pins::add_pins(assignment, &mut images);
+    }
+    Some(images)
+}
+
+/// Returns the hash that is reported once the desired images are applied.
+pub fn assigned_hash(assignment: &Assignment) -> String {
+    images_hash(&assigned_images(assignment).unwrap_or_default())
+}
+
+/// Returns the desired images without their pins.
+fn assigned_images(assignment: &Assignment) -> Option<BTreeMap<String, String>> {
     match assignment.effective_intent() {
         Intent::Rollback => assignment.previous_images(),
         Intent::Observe | Intent::Apply | Intent::Withdraw => Some(assignment.spec.images().clone()),

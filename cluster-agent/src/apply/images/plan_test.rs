@@ -413,24 +413,61 @@ fn rule_18_on_delete_waits_for_manual_deletion_without_deadline() {
 }
 
 #[test]
-fn rule_22_only_a_return_to_the_previous_images_before_the_update_is_final_is_an_undo() {
+fn rule_22_only_a_return_to_earlier_images_is_an_undo() {
     let desired = images(&[("app", "shop:v2")]);
     let repair = apply_step(true, &[("app", "shop:v2")]);
-    let step = |last, edits: &[(&str, &str)], is_final| {
-        let mut object = with_reported_status(&apply(), last, Some(&desired));
-        if is_final {
-            object.set_final();
-        }
-        plan_image_step(&Assignment::from_object(&object), Some(&workload(DEPLOYMENT, edits)))
+    let step = |last, edits: &[(&str, &str)]| {
+        let reported = with_reported_status(&apply(), last, Some(&desired));
+        let mut next = apply();
+        next.spec.fence.generation = 6;
+        plan_image_step(&stored_assignment(&next, Some(&reported)), Some(&workload(DEPLOYMENT, edits)))
     };
     let message = "kubectl-client-side-apply set app to shop:v1 instead of shop:v2".to_owned();
-    assert_eq!(outcome_and_message(step(ReportOutcome::Healthy, &[], false)), (ReportOutcome::Undone, message));
-    assert_eq!(step(ReportOutcome::Healthy, &[V9], false), repair);
-    assert_eq!(step(ReportOutcome::Healthy, &[("kubectl-client-side-apply", "argocd-controller")], false), repair);
-    assert_eq!(step(ReportOutcome::ManagedByGitOps, &[], false), repair);
-    assert_eq!(step(ReportOutcome::Undone, &[], true), repair);
-    assert_eq!(outcome_and_message(step(ReportOutcome::Undone, &[V9], false)).0, ReportOutcome::Undone);
-    assert_eq!(outcome_and_message(step(ReportOutcome::Undone, &[V2], false)).0, ReportOutcome::Healthy);
+    assert_eq!(outcome_and_message(step(ReportOutcome::Healthy, &[])), (ReportOutcome::Undone, message));
+    assert_eq!(step(ReportOutcome::Healthy, &[V9]), repair);
+    assert_eq!(step(ReportOutcome::Healthy, &[("kubectl-client-side-apply", "argocd-controller")]), repair);
+    assert_eq!(step(ReportOutcome::ManagedByGitOps, &[]), repair);
+    assert_eq!(outcome_and_message(step(ReportOutcome::Undone, &[V9])).0, ReportOutcome::Undone);
+    assert_eq!(outcome_and_message(step(ReportOutcome::Undone, &[V2])).0, ReportOutcome::Healthy);
+    // `kubectl rollout undo --to-revision`, and a server-side apply.
+    let kubectl = ("kubectl-client-side-apply", "kubectl");
+    assert_eq!(outcome_and_message(step(ReportOutcome::Healthy, &[V9, kubectl])).0, ReportOutcome::Undone);
+    assert_eq!(step(ReportOutcome::Healthy, &[V9, kubectl, ("operation: Update", "operation: Apply")]), repair);
+    // A retry.
+    assert_eq!(step(ReportOutcome::Drifted, &[]), repair);
+    assert_eq!(step(ReportOutcome::Contended, &[]), repair);
+}
+
+#[test]
+fn rule_30_rollback_sets_pinned_images_and_the_next_update_removes_the_pins() {
+    let pin = |container: &str, image: &str| crds::ContainerBuild {
+        workload: "Deployment shop/checkout".to_owned(),
+        container: container.to_owned(),
+        image: image.to_owned(),
+        digests: vec!["sha256:a".to_owned()],
+        pinned: true,
+        ..crds::ContainerBuild::default()
+    };
+    let records =
+        crds::WorkloadRecords { builds: vec![pin("app", "shop:v1"), pin("init", "init:v1")], ..Default::default() };
+    let with_pins = |object: &RolloutAssignment| {
+        let mut object = with_reported_status(object, ReportOutcome::Progressing, None);
+        object.status.as_mut().unwrap().workload_records = Some(Box::new(records.clone()));
+        Assignment::from_object(&object)
+    };
+    let step = plan_image_step(&with_pins(&rollback()), Some(&workload(DEPLOYMENT, &[])));
+    assert_eq!(step, apply_step(false, &[("app", "shop:v1@sha256:a"), ("init", "init:v1@sha256:a")]));
+
+    let pinned = workload(DEPLOYMENT, &[("shop:v1", "shop:v1@sha256:a"), ("init:v1", "init:v1@sha256:a")]);
+    let ImageStep::Report(done) = plan_image_step(&with_pins(&rollback()), Some(&pinned)) else { panic!() };
+    let previous = images(&[("app", "shop:v1")]);
+    assert_eq!((done.outcome, done.applied_hash), (ReportOutcome::Healthy, Some(images_hash(&previous))));
+    assert_eq!(done.workload.unwrap().rewritten, previous);
+
+    let mut update = apply();
+    update.spec.expected_hash = Some(images_hash(&pinned.images()));
+    let step = plan_image_step(&with_pins(&update), Some(&pinned));
+    assert_eq!(step, apply_step(false, &[("app", "shop:v2"), ("init", "init:v1")]));
 }
 
 #[test]

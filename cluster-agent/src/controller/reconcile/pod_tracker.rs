@@ -1,6 +1,7 @@
 //! Decides when to list the pods of an assignment. Adds their baselines, progress, crashes and templates to its
 //! assessment (rules 25, 28, 85 and 86).
 
+mod builds;
 mod holds;
 mod rollback;
 mod templates;
@@ -8,7 +9,7 @@ mod templates;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crds::{DeadlineState, Intent, PodState, ReportOutcome, WorkloadBaseline, WorkloadRecords};
+use crds::{ContainerBuild, DeadlineState, Intent, PodState, ReportOutcome, WorkloadBaseline, WorkloadRecords};
 use parking_lot::Mutex;
 
 use self::holds::{Holds, PodFindings};
@@ -24,9 +25,9 @@ use crate::health::crashes::Crashes;
 use crate::health::evidence::FailedPod;
 use crate::health::footprint::{Footprint, PodSet};
 use crate::health::gitops::Visibility;
-use crate::health::outage;
 use crate::health::pods::{has_new_outdated_pods, has_rejected_pods, list_pods, list_pods_and_ignored, read_pod_sets};
 use crate::health::progress::PodCounts;
+use crate::health::{self, outage};
 
 /// The shortest time between two lists, and the delay of an extra one within the default `minReadySeconds`.
 pub const MIN_LIST_INTERVAL: Duration = Duration::from_secs(3);
@@ -56,6 +57,7 @@ struct TrackedRun {
     holds: Holds,
     templates: Templates,
     next_list_at: Instant,
+    next_build_check_at: Instant,
 }
 
 impl PodTracker {
@@ -84,6 +86,7 @@ impl PodTracker {
             holds: Holds::new(assignment, Instant::now()),
             templates: Templates::new(assignment),
             next_list_at: Instant::now(),
+            next_build_check_at: Instant::now(),
         };
         runs.insert(rollout.name.clone(), tracked);
     }
@@ -93,7 +96,7 @@ impl PodTracker {
         self.0.lock().remove(rollout);
     }
 
-    /// Adds what the pods show to an assessment.
+    /// Adds what the pods show to an assessment. Returns true if that has changed the desired state.
     ///
     /// # Errors
     ///
@@ -105,9 +108,9 @@ impl PodTracker {
         assignment: &Assignment,
         footprint: &Footprint,
         assessment: &mut Assessment,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         let rollout = &assignment.spec.rollout.name;
-        let Some(mut tracked) = self.0.lock().get(rollout).cloned() else { return Ok(()) };
+        let Some(mut tracked) = self.0.lock().get(rollout).cloned() else { return Ok(false) };
         await_managed_workloads(applier, assignment, footprint, assessment).await?;
         // The last pod is progress too, because the hub's deadline includes `minReadySeconds`.
         let outcomes = [Some(assessment.outcome), assignment.reported_outcome()];
@@ -143,8 +146,9 @@ impl PodTracker {
             }
             _ => {}
         }
+        let has_new_pin = Box::pin(tracked.add_builds(applier, assignment, footprint, assessment)).await?;
         self.0.lock().entry(rollout.clone()).and_modify(|entry| *entry = tracked);
-        Ok(())
+        Ok(has_new_pin)
     }
 }
 
@@ -219,11 +223,10 @@ async fn add_progress(applier: &Applier, assignment: &Assignment, footprint: &Fo
         let available = if updated == desired { objects.available } else { 0 };
         all.push(PodCounts { template: "objects".to_owned(), desired, total: desired, updated, available });
     }
-    let mut records = assignment.workload_records().cloned().unwrap_or_default();
     for counts in all {
-        assessment.has_progressed |= counts.record(assignment.effective_intent(), &mut records.updates);
+        let updates = &mut assessment.records_mut(assignment).updates;
+        assessment.has_progressed |= counts.record(assignment.effective_intent(), updates);
     }
-    assessment.workload_records = Some(records);
     // The update may have continued while the agent was down.
     if assessment.has_progressed && assessment.failure.is_none() {
         assessment.starts_rollback = false;
@@ -245,13 +248,18 @@ impl TrackedRun {
                 != assignment.status.as_ref().and_then(|status| Some(status.workload.as_ref()?.available))
             || self.next_list_at <= Instant::now();
         if is_due && assignment.records_baselines() {
-            records.baselines = match read_baselines(applier, assignment, footprint).await {
-                Err(error) if !error.is_overload() => Vec::new(),
+            (records.baselines, records.builds) = match read_baselines(applier, assignment, footprint).await {
+                Err(error) if !error.is_overload() => Default::default(),
                 baselines => baselines?,
             };
             self.next_list_at = Instant::now() + SETTLED_LIST_INTERVAL;
         } else if assignment.records_baselines() && footprint.has_workloads() {
             watch_scopes::recheck_at(self.next_list_at);
+        } else if assignment.reported_outcome() != Some(assessment.outcome)
+            && let Err(error) = builds::record_missing(&applier.client, footprint, &mut records.builds).await
+            && error.is_overload()
+        {
+            return Err(error);
         }
         if assignment.records_baselines() {
             let mut syncs = footprint.pending_syncs.iter();
@@ -261,6 +269,31 @@ impl TrackedRun {
         }
         assessment.workload_records = Some(records);
         Ok(())
+    }
+
+    /// Follows the builds of the pods through an update and its rollback. Returns true if an image has to be pinned.
+    async fn add_builds(
+        &mut self,
+        applier: &Applier,
+        assignment: &Assignment,
+        footprint: &Footprint,
+        assessment: &mut Assessment,
+    ) -> Result<bool, Error> {
+        if self.intent == Intent::Observe {
+            return Ok(false);
+        }
+        builds::mark_replaced(&applier.client, assignment, footprint, assessment).await?;
+        builds::describe_pins(assignment, footprint, assessment);
+        // The hub accepts an unhealthy rollback if the previous state was unhealthy too.
+        let may_be_done = assessment.workload.as_ref().is_some_and(|observed| observed.healthy)
+            || assignment.spec.previous.as_ref().is_some_and(|previous| !previous.healthy);
+        let started = Instant::now();
+        if !builds::needs_check(assignment, assessment) || (!may_be_done && started < self.next_build_check_at) {
+            return Ok(false);
+        }
+        let has_new_pin = builds::verify(&applier.client, assignment, footprint, assessment).await?;
+        self.next_build_check_at = started + started.elapsed() * LIST_COST_FACTOR;
+        Ok(has_new_pin)
     }
 
     /// Names the faults that a healthy member is excused for.
@@ -401,10 +434,12 @@ async fn read_baselines(
     applier: &Applier,
     assignment: &Assignment,
     footprint: &Footprint,
-) -> Result<Vec<WorkloadBaseline>, Error> {
+) -> Result<(Vec<WorkloadBaseline>, Vec<ContainerBuild>), Error> {
     let mut baselines = Vec::new();
+    let mut builds = Vec::new();
     for set in read_pod_sets(&applier.client, footprint).await? {
         let pods = list_pods(&applier.client, &set).await?;
+        builds.extend(health::builds::record(assignment.builds(), &set, &pods));
         let earlier = set.find_baseline(assignment.baselines());
         let mut baseline = baseline::record(&earlier, set.desired(), &pods, now().0.as_second());
         baseline.outdated = set.counts.as_ref().map_or(0, PodCounts::outdated);
@@ -416,5 +451,6 @@ async fn read_baselines(
     baselines
         .sort_by_key(|one| !one.has_faults() && one.outdated == 0 && one.faulty == 0 && one.startup_exits.is_empty());
     baselines.truncate(WorkloadRecords::MAX_BASELINES);
-    Ok(baselines)
+    health::builds::truncate(&mut builds);
+    Ok((baselines, builds))
 }

@@ -219,18 +219,12 @@ struct SpecVersion {
     uid: Option<String>,
     generation: Option<i64>,
     intent: Intent,
-    is_final: bool,
 }
 
 impl SpecVersion {
     fn from_object(object: &RolloutAssignment) -> Self {
         let RolloutAssignment { metadata, spec, status: _ } = object;
-        Self {
-            uid: metadata.uid.clone(),
-            generation: metadata.generation,
-            intent: spec.intent,
-            is_final: object.is_final(),
-        }
+        Self { uid: metadata.uid.clone(), generation: metadata.generation, intent: spec.intent }
     }
 }
 

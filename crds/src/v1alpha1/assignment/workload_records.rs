@@ -1,5 +1,8 @@
 //! What an agent remembers about each workload across its own restarts.
 
+pub(crate) mod build;
+pub(crate) mod fingerprint;
+
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
@@ -25,6 +28,17 @@ pub struct WorkloadRecords {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = WorkloadRecords::MAX_UPDATES))]
     pub updates: Vec<UpdateProgress>,
+    /// The builds that the pods ran before the update, for images without a digest. At most 128.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = WorkloadRecords::MAX_BUILDS))]
+    pub builds: Vec<build::ContainerBuild>,
+    /// The fence of the last rollback whose pods were seen to run those builds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub builds_restored_at: Option<crate::Fence>,
+    /// What identifies the objects of the last revisions, oldest first. Set only for manifests and fields. At most 4.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = WorkloadRecords::MAX_FINGERPRINTS))]
+    pub fingerprints: Vec<fingerprint::RevisionFingerprint>,
 }
 
 impl WorkloadRecords {
@@ -32,6 +46,10 @@ impl WorkloadRecords {
     pub const MAX_BASELINES: usize = 32;
     /// The maximum number of updates: one in each direction for the workloads of the largest charts.
     pub const MAX_UPDATES: usize = 256;
+    /// The maximum number of builds: the containers of the largest charts, in about 40 KiB.
+    pub const MAX_BUILDS: usize = 128;
+    /// The maximum number of fingerprints. Each observation compares all of them.
+    pub const MAX_FINGERPRINTS: usize = 4;
 }
 
 /// The state of one workload before its update.

@@ -9,7 +9,8 @@ use super::{
     WITHOUT_APPROVAL, clean_up, manifests, wait_for_canary_without_flag, wait_for_flag, with_and_without_flag,
 };
 use crate::common::{
-    EAST, assert_contains_all, controllers, shared, wait_for_describe, wait_for_output, wait_for_phase, wait_for_reason,
+    EAST, assert_contains_all, controllers, shared, wait_for_describe, wait_for_output, wait_for_phase,
+    wait_for_reason, wait_for_status,
 };
 
 #[test]
@@ -74,10 +75,13 @@ fn rule_22_undo_of_a_revision_that_only_removes_a_field_is_noticed() {
         case.approve(1).await;
         wait_for_phase(playground, &case.name, Phase::Succeeded).await;
 
-        // After the success, both an undo and an old deploy job are corrected.
+        // After the success, both an undo and an old deploy job stay until a retry.
         undo(&case).await;
+        retry_undone(playground, &case).await;
         wait_for_flag(&case, "/3").await;
+        wait_for_status(playground, &case.name, "to be done", |status| status.waiting_on.is_none()).await;
         case.kubectl().ok_with_input(&["apply", "-n", "shop", "-f", "-"], &with_flag.to_string()).await.unwrap();
+        retry_undone(playground, &case).await;
         wait_for_flag(&case, "/3").await;
         clean_up(playground).await;
     });
@@ -128,13 +132,19 @@ async fn abort(playground: &Playground, case: &Case<'_>) {
     wait_for_phase(playground, &case.name, Phase::RolledBack).await;
 }
 
-/// After the success, an undo is drift like any other.
+async fn retry_undone(playground: &Playground, case: &Case<'_>) {
+    wait_for_reason(playground, &case.name, "Drifted").await;
+    case.act("retry").await;
+}
+
+/// After the success, an undo stays until a retry.
 async fn resume_and_promote(playground: &Playground, case: &Case<'_>) {
     wait_for_hold(playground, case).await;
     case.act("resume").await;
     case.wait_for_canary("v1", "v2").await;
     case.promote("v2").await;
     undo(case).await;
+    retry_undone(playground, case).await;
     let get = ["get", "-n", case.namespace, case.kind, &case.name, "-o=jsonpath={..containers[0].image}"];
     wait_for_output(&case.kubectl(), &get, &samples::image("app", "v2")).await;
 }

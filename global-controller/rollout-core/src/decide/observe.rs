@@ -1,5 +1,7 @@
 //! Updates each member's record from its agent's report and its reachability.
 
+pub(super) mod returned;
+
 use crds::{Intent, PodState, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use super::draft::Draft;
@@ -34,7 +36,8 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     update_rollback_check(draft, name);
     let Some(record) = draft.state.members.get(name) else { return true };
     let next = observe_member(name, record, &draft.state, inputs);
-    if next == *record {
+    let regression = returned::find_regression(name, &next, &draft.state, inputs);
+    if next == *record && regression.is_none() {
         return true;
     }
     let before = record.phase;
@@ -60,6 +63,9 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
         next.phase == MemberPhase::Planned && draft.state.find_run(next.run).is_some_and(Run::was_no_op);
     draft.set_record(name, next);
     draft.needs_replan |= was_ahead || has_left_no_op;
+    if let Some(regression) = regression {
+        returned::record_regression(draft, name, regression);
+    }
     true
 }
 
@@ -96,6 +102,11 @@ fn observe_member(name: &MemberName, record: &MemberRecord, state: &RolloutState
         next = record_after_report(record, assignment, report, tracks_readiness.then_some(min_ready), inputs.now);
         if matches!(next.phase, MemberPhase::Healthy { .. }) && has_missed_its_pauses(run, name, record, inputs) {
             next.catch_up = Some(CatchUp::Measuring);
+        }
+        // After the success, no run holds for an undo. It is drift, even during a catch-up or after a store loss.
+        let is_undone = report.outcome == ReportOutcome::Undone && run.is_accepted() && !run.can_undo(record);
+        if is_undone && matches!(next.phase, MemberPhase::Applying { .. }) {
+            next.phase = MemberPhase::Unhealthy { since: inputs.now };
         }
     }
     // `Accepted` only means that the agent has started.

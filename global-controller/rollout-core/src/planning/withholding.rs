@@ -12,7 +12,7 @@ use crate::common::{MemberName, Timestamp};
 use crate::gate::{ReceivedAlerts, Samples};
 use crate::model::{
     Claims, DesiredState, HubInfo, Inputs, MemberInfo, MemberPhase, MemberRecord, Outage, Policies, RolloutState, Run,
-    RunPhase, UpdateStatus,
+    UpdateStatus,
 };
 
 /// An assignment that a replica is about to send.
@@ -35,13 +35,6 @@ impl Delivery<'_> {
     pub fn starts_update(&self) -> bool {
         self.assignment.intent == Intent::Apply
             && self.record().is_none_or(|record| !has_started(self.assignment, self.report, record))
-    }
-
-    /// Returns whether the assignment is an update that has succeeded with its run, so that an undo is drift (rule 22).
-    pub fn is_final(&self) -> bool {
-        let Some(record) = self.record().filter(|_| self.assignment.intent == Intent::Apply) else { return false };
-        let run = self.state.find_run(record.run);
-        run.is_none_or(|run| run.phase == RunPhase::Succeeded || (run.is_accepted() && !run.can_undo(record)))
     }
 
     /// Returns whether the leader has stopped the member's deadline, because the member is unreachable or blocked.

@@ -1,6 +1,8 @@
 //! Rule 22: drift is repaired or reported, depending on the run's phase and the spec. Also covers members contended by
 //! another field manager.
 
+mod returned_revision;
+
 use std::collections::BTreeSet;
 
 use crds::{ActionKind, OnDeadline, OnDrift, Phase, ReportOutcome};

@@ -1,7 +1,7 @@
-//! Rule 22: an undo by hand holds a run in progress until `resume`.
+//! Rule 22: an undo by hand holds a run in progress until `resume`. After a success, it stays until `retry`.
 
 use crds::{ActionKind, Phase};
-use rollout_core::{Delivery, Reachability};
+use rollout_core::Reachability;
 
 use crate::pod_canary::assert_pods;
 use crate::simulation::policies::freeze;
@@ -132,16 +132,50 @@ fn rule_22_one_resume_covers_more_undone_members_than_a_batch() {
     assert_eq!(sim.reason(), "Pause");
 }
 
-#[test]
-fn rule_22_update_is_final_once_its_run_has_succeeded() {
-    let is_final = |sim: &Simulation, member: &str| {
-        Delivery { assignment: &sim.assignments[member].spec, report: None, state: &sim.state }.is_final()
-    };
+/// Returns a fleet that has succeeded with v2, and whose m01 is back at v1.
+fn undone_after_success() -> Simulation {
     let mut sim = started(CLUSTER_STEPS);
-    assert!(!is_final(&sim, "m01"));
     sim.run_to_completion();
-    assert!(is_final(&sim, "m01") && is_final(&sim, "m02"));
-    sim.edit(|spec| spec.image = Some("v3".to_owned()));
-    sim.settle();
-    assert_eq!(["m01", "m02"].map(|member| is_final(&sim, member)), [false, true]);
+    sim.undo_by_hand("m01");
+    assert_eq!(events(&sim.settle(), "MemberUndone").len(), 1);
+    sim
+}
+
+#[test]
+fn rule_22_undo_after_a_success_alerts_until_a_retry() {
+    for is_frozen in [false, true] {
+        let mut sim = undone_after_success();
+        sim.run_for(5000);
+        assert_pods(&sim, "Drifted", "v1 v2");
+        assert_eq!((sim.phase(), sim.status.counts.healthy), (Phase::Succeeded, 1));
+        assert_eq!(sim.firing_alerts(), ["RolloutHeld run=1 reason=Drifted"]);
+
+        sim.set_policies(is_frozen.then(freeze));
+        sim.submit_action(ActionKind::Retry);
+        sim.run_to_completion();
+        assert_pods(&sim, "done", "v2 v2");
+        sim.submit_action(ActionKind::Rollback);
+        sim.run_to_completion();
+        assert_pods(&sim, "Quarantined", "v1 v1");
+    }
+}
+
+#[test]
+fn rule_22_undo_after_a_success_outlasts_a_store_loss() {
+    let mut sim = undone_after_success();
+    sim.lose_store();
+    sim.upload_all();
+    sim.run_for(5000);
+    assert_pods(&sim, "Drifted", "v1 v2");
+}
+
+#[test]
+fn rule_22_new_revision_follows_an_undo_after_a_success_and_rolls_back_to_it() {
+    for (tag, reason, pods) in [("v3", "done", "v3 v3"), ("bad", "Quarantined", "v1 v2")] {
+        let mut sim = undone_after_success();
+        sim.edit(|spec| spec.image = Some(tag.to_owned()));
+        sim.run_to_completion();
+        sim.run_for(5000);
+        assert_pods(&sim, reason, pods);
+    }
 }

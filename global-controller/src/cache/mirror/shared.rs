@@ -59,23 +59,8 @@ impl SharedMirror {
                     self.streams.wake(&self.hub_member);
                 }
             }
-            self.wake_for_final_updates(mirror, &notifications);
             notifications
         });
-    }
-
-    /// Wakes the streams of the members of a rollout whose run may have succeeded, which makes their updates final.
-    /// A success always notifies the rollout's dependents. `notifications` must be sorted.
-    fn wake_for_final_updates(&self, mirror: &Mirror, notifications: &[Notification]) {
-        for notification in notifications {
-            let Notification::Rollout { uid } = notification else { continue };
-            let Some(stored) = mirror.rollout(uid) else { continue };
-            let dependency = Notification::Dependency { name: stored.state.header.name.to_string() };
-            if notifications.binary_search(&dependency).is_ok() {
-                self.streams.wake(&self.hub_member);
-                stored.state.members.keys().for_each(|member| self.streams.wake(member.as_str()));
-            }
-        }
     }
 
     /// Returns true if the mirror has been loaded.

@@ -188,7 +188,11 @@ pub(crate) fn status_within_limits(status: &RolloutAssignmentStatus) -> bool {
         && status.completed_jobs.iter().all(|hash| hash.len() <= MAX_JOBS.1)
         && status.applied_hash.as_ref().is_none_or(|hash| hash.len() <= MAX_HASH_BYTES)
         && status.workload.as_ref().is_none_or(|workload| {
-            let snapshot_fits = workload.snapshot.as_ref().is_none_or(|name| name.len() <= MAX_HASH_BYTES);
+            let snapshot_fits = workload.snapshot.as_ref().is_none_or(|name| name.len() <= MAX_HASH_BYTES)
+                && workload
+                    .recognized_revision
+                    .as_ref()
+                    .is_none_or(|revision| revision.as_str().len() <= MAX_HASH_BYTES);
             let images_fit = images_within_limits(&workload.images)
                 && images_within_limits(&workload.rewritten)
                 && crds::WorkloadSummary::count_fitting(&workload.workloads) == workload.workloads.len();

@@ -1,7 +1,7 @@
 //! The `Retry` action lifts a quarantine, or retries what has failed in a live run: its gate, its members or a stage. After a
 //! success, it also repairs drift.
 
-use crds::{OnDrift, Revision};
+use crds::{OnDrift, ReportOutcome, Revision};
 
 use super::{ActionProgress, ActionResult, check_not_before_store_loss, check_rollout, format_author, target_run};
 use crate::action_checks::retry::{
@@ -11,6 +11,7 @@ use crate::action_checks::{check_not_deleted, evaluate_gate};
 use crate::analysis::GateEvaluation;
 use crate::common::{RunId, RunNumber, Timestamp, format};
 use crate::decide::draft::Draft;
+use crate::decide::observe::returned;
 use crate::decide::{build_assignment, failures, gate};
 use crate::holds::may_follow_spec;
 use crate::model::{ActionInfo, AssignmentPolicy, Attempt, Cause, EventKind, Outage, RevisionEvent};
@@ -139,7 +140,12 @@ fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: Times
         record.outage = Outage::None;
         record.retried_at = Some(now);
         let policy = AssignmentPolicy { on_drift: OnDrift::Repair, ..record.policy };
-        build_assignment::reissue(draft, &name, policy);
+        // An undo outlasts a new fence, but not an observation (rule 22).
+        if draft.inputs.reports.get(&name).is_some_and(|report| report.outcome == ReportOutcome::Undone) {
+            returned::observe_again(draft, &name);
+        } else {
+            build_assignment::reissue(draft, &name, policy);
+        }
     }
 }
 

@@ -1,0 +1,35 @@
+//! Adds and removes the digests with which a rollback restores a build whose tag has moved (rule 30). No I/O.
+
+use std::collections::BTreeMap;
+
+use crds::ContainerBuild;
+
+use crate::cluster::assignment::{Assignment, Target};
+use crate::cluster::workload::Workload;
+
+/// Returns the pinned builds of the assignment's workload, each with its image.
+fn list_pins(assignment: &Assignment) -> impl Iterator<Item = (&ContainerBuild, String)> {
+    let pinned = assignment.builds().iter().filter_map(|build| Some((build, build.pinned_image()?)));
+    pinned.filter(|(build, _)| build.workload == Target::from(&assignment.spec).to_string())
+}
+
+/// Adds the pins to the images of a rollback. They can include a sidecar that the rollout does not name, because the
+/// update has restarted that too.
+pub(super) fn add_pins(assignment: &Assignment, images: &mut BTreeMap<String, String>) {
+    let Some(previous) = &assignment.spec.previous else { return };
+    for (build, image) in list_pins(assignment) {
+        if previous.images.get(&build.container).is_some_and(|previous| build.is_for_image(previous)) {
+            images.insert(build.container.clone(), image);
+        }
+    }
+}
+
+/// Adds the tags of the pinned containers that an update does not name. Nothing else would ever remove their pins.
+pub(super) fn remove_pins(assignment: &Assignment, live: &Workload, images: &mut BTreeMap<String, String>) {
+    let live_images = live.images();
+    for (build, image) in list_pins(assignment) {
+        if live_images.get(&build.container) == Some(&image) {
+            images.entry(build.container.clone()).or_insert_with(|| build.image.clone());
+        }
+    }
+}

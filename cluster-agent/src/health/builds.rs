@@ -1,0 +1,228 @@
+//! Records the builds that pods run before an update, and decides whether a rollback has restored them (rule 30). No I/O.
+//!
+//! The agent never contacts a registry. It learns that a tag has moved when a pod with that tag reports another digest.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crds::{ContainerBuild, WorkloadKind, WorkloadRecords};
+use k8s_openapi::api::core::v1::Pod;
+use serde::Serialize;
+
+use super::evidence::container_statuses;
+use super::footprint::PodSet;
+use super::pods::PodFacts;
+use super::progress::PodCounts;
+use crate::cluster::pods;
+
+/// The build that one container of a pod has started.
+#[derive(Debug, Serialize)]
+pub(super) struct RunningBuild {
+    container: String,
+    /// The image in the pod's spec.
+    image: String,
+    digest: String,
+    is_local: bool,
+}
+
+impl RunningBuild {
+    /// Lists the containers and init containers of a pod that have started.
+    pub(super) fn list(pod: &Pod) -> Vec<Self> {
+        let mut images = pods::images(pod);
+        let mut builds = Vec::new();
+        for status in container_statuses(pod) {
+            let Some(image) = images.remove(&status.name) else { continue };
+            let Some((repository, digest)) = parse_image_id(&status.image_id) else { continue };
+            // containerd reports any name under which the node has the image, and invents one for an imported image.
+            let is_local = repository.is_none_or(|repository| short_name(repository) != short_name(&image));
+            builds.push(Self { container: status.name.clone(), digest: digest.to_owned(), image, is_local });
+        }
+        builds
+    }
+}
+
+/// Splits an `imageID` into its repository, if any, and its digest.
+///
+/// containerd and CRI-O report `REPOSITORY@sha256:HEX`. For an image without a repository digest, containerd reports
+/// `sha256:HEX` and CRI-O `HEX`, which is the digest of the image's configuration. Docker adds a scheme to both forms.
+fn parse_image_id(id: &str) -> Option<(Option<&str>, &str)> {
+    let id = id.split_once("://").map_or(id, |(_, id)| id);
+    let (repository, digest) = id.split_once('@').map_or((None, id), |(name, digest)| (Some(name), digest));
+    let (algorithm, hex) = digest.split_once(':').unwrap_or(("", digest));
+    let is_valid = matches!((algorithm, hex.len()), ("sha256", 64) | ("sha512", 128))
+        || (digest.len() == 64 && algorithm.is_empty() && repository.is_none());
+    if !is_valid || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    Some((repository, if repository.is_some() { digest } else { hex }))
+}
+
+/// Returns the last segment of an image's repository, which a mirror keeps.
+fn short_name(image: &str) -> &str {
+    let name = without_digest(image).rsplit('/').next().unwrap_or_default();
+    name.split(':').next().unwrap_or_default()
+}
+
+fn without_digest(image: &str) -> &str {
+    image.split('@').next().unwrap_or_default()
+}
+
+/// Returns the value of [`ContainerBuild::workload`]. `kind` is `None` for a custom resource.
+pub fn workload_key(kind: Option<WorkloadKind>, namespace: &str, name: &str) -> String {
+    kind.map_or_else(|| format!("{namespace}/{name}"), |kind| format!("{kind} {namespace}/{name}"))
+}
+
+impl PodSet {
+    /// Returns the value of [`ContainerBuild::workload`].
+    pub fn key(&self) -> String {
+        workload_key(self.kind, &self.namespace, &self.name)
+    }
+}
+
+/// Returns the builds of a workload whose pods are about to be updated.
+///
+/// Each container also keeps the latest of its `earlier` records that has another image. If v3 is observed and aborted, a
+/// rollback of v2 still needs the build of v1.
+pub fn record(earlier: &[ContainerBuild], set: &PodSet, pods: &[PodFacts]) -> Vec<ContainerBuild> {
+    let workload = set.key();
+    let mut builds = Vec::new();
+    for (container, image) in &set.images {
+        builds.extend(record_container(set, container, pods));
+        let mut own = earlier.iter().filter(|build| build.workload == workload && build.container == *container);
+        builds.extend(own.find(|build| build.image != *image).cloned());
+    }
+    builds
+}
+
+fn record_container(set: &PodSet, container: &str, pods: &[PodFacts]) -> Option<ContainerBuild> {
+    let image = set.images.get(container).filter(|image| !image.contains('@'))?;
+    let mut running: Vec<_> = list_started(container, pods).collect();
+    // If all pods have the current template, another image is the work of an admission policy.
+    let is_rolling = set.counts.as_ref().is_none_or(|counts| counts.outdated() > 0);
+    if is_rolling || running.iter().any(|(_, build)| without_digest(&build.image) == image) {
+        running.retain(|(_, build)| without_digest(&build.image) == image);
+    }
+    let local = running.iter().all(|(_, build)| build.is_local);
+    running.retain(|(_, build)| build.is_local == local);
+    let pod_image = without_digest(&running.first()?.1.image);
+    if image.len().max(pod_image.len()) > ContainerBuild::MAX_IMAGE_BYTES {
+        return None;
+    }
+    // A pod that started after the tag was pushed again may already run the new build, so the majority decides, and
+    // then the oldest pod.
+    let mut ranks: BTreeMap<&String, (Reverse<usize>, i64)> = BTreeMap::new();
+    for (pod, build) in &running {
+        let (Reverse(ready), created_at) = ranks.entry(&build.digest).or_insert((Reverse(0), pod.created_at));
+        *ready += usize::from(pod.is_ready());
+        *created_at = pod.created_at.min(*created_at);
+    }
+    let mut digests: Vec<&String> = ranks.keys().copied().collect();
+    digests.sort_by_key(|digest| ranks.get(digest));
+    Some(ContainerBuild {
+        workload: set.key(),
+        container: container.to_owned(),
+        image: image.clone(),
+        pod_image: (pod_image != image).then(|| pod_image.to_owned()),
+        digests: digests.into_iter().take(ContainerBuild::MAX_DIGESTS).cloned().collect(),
+        local,
+        template: set.template.clone(),
+        ..ContainerBuild::default()
+    })
+}
+
+/// Limits the records to what fits in an assignment. The first record of each container has precedence.
+pub fn truncate(builds: &mut Vec<ContainerBuild>) {
+    if builds.len() > WorkloadRecords::MAX_BUILDS {
+        builds.dedup_by(|later, first| later.workload == first.workload && later.container == first.container);
+        builds.truncate(WorkloadRecords::MAX_BUILDS);
+    }
+}
+
+/// Marks the builds of the workloads that have another pod template now, or are gone. `sets` must list all workloads.
+///
+/// A rollback leaves the other workloads alone. It must not downgrade a database that the release never touched.
+pub fn mark_replaced(builds: &mut [ContainerBuild], sets: &[PodSet]) {
+    if builds.iter().all(|build| build.replaced) {
+        return;
+    }
+    let templates: BTreeMap<String, &String> = sets.iter().map(|set| (set.key(), &set.template)).collect();
+    for build in builds {
+        build.replaced |= templates.get(&build.workload) != Some(&&build.template);
+    }
+}
+
+/// What the pods of a workload show about one recorded build during a rollback.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// No pod is known to run another build.
+    Restored,
+    /// This pod runs another build, and its controller is replacing it.
+    Replacing(String),
+    /// This pod runs another build, so the image needs the recorded digest.
+    NeedsPin(String),
+    /// This pod runs another build, and the agent cannot pin the recorded one.
+    Blocked(String),
+}
+
+/// Returns true if a rollback of the workload must restore this build.
+pub fn applies_to(build: &ContainerBuild, set: &PodSet) -> bool {
+    build.replaced
+        && set.images.get(&build.container).is_some_and(|image| build.is_for_image(image))
+        && build.workload == set.key()
+}
+
+/// Judges the pods of a workload that has its previous template again, including any pin.
+pub fn judge(build: &ContainerBuild, set: &PodSet, pods: &[PodFacts]) -> Verdict {
+    let Some(main) = build.digests.first() else { return Verdict::Restored };
+    let pod_image = build.pod_image.as_ref().unwrap_or(&build.image);
+    let mut recorded = Vec::new();
+    let mut others = Vec::new();
+    let mut has_main = false;
+    for (pod, running) in list_started(&build.container, pods) {
+        // A runtime may report any digest of the image, also for a container that was started by one of them.
+        let is_main = running.digest == *main || running.image.ends_with(main.as_str());
+        has_main |= is_main;
+        // A local ID never equals a repository digest, even for the same build.
+        let is_comparable = running.is_local == build.local && without_digest(&running.image) == pod_image;
+        if is_main || build.digests.contains(&running.digest) {
+            recorded.push(pod);
+        } else if is_comparable {
+            others.push(pod);
+        }
+    }
+    // One old pod may have had the new build. Nodes of another architecture also add a digest, but leave the main one.
+    if is_settled(set) && !has_main {
+        others.append(&mut recorded);
+    }
+    let Some(name) = others.first().map(|pod| pod.name.clone()) else { return Verdict::Restored };
+    let has_pin = build.pinned && set.images.get(&build.container) != Some(&build.image);
+    // Beside a pod canary, all old pods survive, and a pin would only restart them.
+    let has_all_pods = set.counts.as_ref().is_some_and(|counts| {
+        counts.updated >= counts.desired && recorded.len() >= usize::try_from(counts.desired).unwrap_or(0)
+    });
+    if has_pin || (has_all_pods && !is_settled(set)) || set.is_status_stale {
+        Verdict::Replacing(name)
+    } else if build.local || build.pinned {
+        Verdict::Blocked(name)
+    } else {
+        Verdict::NeedsPin(name)
+    }
+}
+
+fn list_started<'a>(
+    container: &'a str,
+    pods: &'a [PodFacts],
+) -> impl Iterator<Item = (&'a PodFacts, &'a RunningBuild)> {
+    let staying = pods.iter().filter(|pod| !pod.is_leaving());
+    staying.filter_map(move |pod| Some((pod, pod.builds.iter().find(|build| build.container == container)?)))
+}
+
+/// Returns true if the workload has all its pods, and they have its current template.
+fn is_settled(set: &PodSet) -> bool {
+    let is_complete = |counts: &PodCounts| counts.outdated() == 0 && counts.available >= counts.desired;
+    set.counts.as_ref().is_some_and(is_complete)
+}
+
+#[cfg(test)]
+#[path = "builds_test.rs"]
+mod tests;

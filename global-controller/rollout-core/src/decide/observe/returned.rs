@@ -1,0 +1,147 @@
+//! Notices a rejected revision that is back on a member without an assignment (rule 30).
+//!
+//! A restore of the member from a backup can bring it back, and so can an old deploy job or a `kubectl rollout undo` after
+//! the rollback. Once the record names the revision again, the member's target replaces it.
+
+use std::collections::BTreeMap;
+
+use crds::{OnDrift, ReportOutcome, Revision, WorkloadObservation};
+
+use crate::common::MemberName;
+use crate::decide::build_assignment::accepted_hashes;
+use crate::decide::draft::Draft;
+use crate::model::content::MemberContent;
+use crate::model::{
+    ClusterContent, EventKind, Inputs, MemberPhase, MemberRecord, RevisionEvent, RevisionPhase, RolloutState, RunPhase,
+    UpdateStatus,
+};
+use crate::target::rejected_revision;
+
+/// How a member's report contradicts its record.
+pub(super) enum Regression {
+    /// The member runs this rejected revision.
+    Returned(Revision),
+    /// The member has lost the accepted revision, and its assignment will not bring that back.
+    Lost,
+}
+
+/// Returns how the report of a member contradicts `record`, which already reflects everything else in that report.
+pub(super) fn find_regression(
+    name: &MemberName,
+    record: &MemberRecord,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<Regression> {
+    let (_, report) = inputs.report(name)?;
+    let find_returned = || find_returned(name, record, report.workload.as_ref()?, state, inputs);
+    match (record.phase, report.outcome) {
+        (MemberPhase::RolledBack { .. }, _) if report.is_drifted() => find_returned().map(Regression::Returned),
+        (MemberPhase::Observing, ReportOutcome::Observed) => find_returned().map(Regression::Returned),
+        (MemberPhase::Unhealthy { .. }, outcome @ (ReportOutcome::Drifted | ReportOutcome::PreviousChanged)) => {
+            let run = state.accepted_run().filter(|run| run.id == record.run && !run.can_undo(record))?;
+            // An agent whose backup is two revisions old does not find the state that its assignment expects. With
+            // `enforce: false`, drift is the waiting reason instead.
+            let is_lost = outcome == ReportOutcome::PreviousChanged
+                || (run.on_drift == OnDrift::Repair && find_returned().is_some());
+            is_lost.then_some(Regression::Lost)
+        }
+        _ => None,
+    }
+}
+
+/// Returns a rejected revision that a member runs, although its record has none.
+fn find_returned(
+    name: &MemberName,
+    record: &MemberRecord,
+    observed: &WorkloadObservation,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<Revision> {
+    let previous = record.previous()?;
+    let mut payloads = state.history.payloads.iter();
+    let revision = match &observed.recognized_revision {
+        Some(revision) => Some(revision).filter(|revision| is_unwanted(revision, state))?,
+        None if observed.images.is_empty() => return None,
+        None => {
+            let has_images = |revision, images: &BTreeMap<String, String>| {
+                let assigned = find_images(revision, name, state, inputs);
+                assigned.is_some_and(|all| all.iter().all(|(container, image)| images.get(container) == Some(image)))
+            };
+            // If v3 changed only an override of other members, this member has its images with v2 as well.
+            let mut expected = (*previous.images).clone();
+            for revision in record.content.revisions().filter(|_| !record.phase.is_rollback_assigned()) {
+                expected.extend(find_images(revision, name, state, inputs)?);
+            }
+            let (revision, _) = payloads.find(|(revision, _)| {
+                is_unwanted(revision, state)
+                    && has_images(*revision, &observed.images)
+                    && !has_images(*revision, &expected)
+                    && !has_images(*revision, &previous.images)
+            })?;
+            revision
+        }
+    };
+    let is_known = record.content.revisions().any(|known| known == revision);
+    (!is_known && rejected_revision(name, state, inputs).is_none()).then(|| revision.clone())
+}
+
+/// Returns whether a revision is rejected, or was superseded without a verdict and has since been removed from all members.
+fn is_unwanted(revision: &Revision, state: &RolloutState) -> bool {
+    let latest = state.runs.iter().rfind(|run| run.revision == *revision);
+    match state.revision_phase(revision) {
+        RevisionPhase::Submitted => latest.is_some_and(|run| run.phase == RunPhase::Superseded && !run.is_accepted()),
+        phase => phase.is_rejected(),
+    }
+}
+
+/// Returns the images that a revision sets on a member, if its payload is a known `workload`.
+fn find_images(
+    revision: &Revision,
+    name: &MemberName,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<BTreeMap<String, String>> {
+    let payload = state.history.payloads.get(revision).filter(|payload| payload.workload().is_some())?;
+    match inputs.content_for(payload, name) {
+        MemberContent::Workload(workload) => Some(workload.images),
+        MemberContent::Manifests(_) => None,
+    }
+}
+
+/// Corrects the record of a member that is reserved in the draft.
+pub(super) fn record_regression(draft: &mut Draft<'_>, name: &MemberName, regression: Regression) {
+    let Regression::Returned(revision) = regression else { return observe_again(draft, name) };
+    let containers = find_images(&revision, name, &draft.state, draft.inputs).unwrap_or_default().into_keys();
+    let Some(record) = draft.record_mut(name) else { return };
+    record.content = ClusterContent::unconfirmed(Some(revision.clone()));
+    // The observation must not become the previous state of the next update.
+    record.set_updated(UpdateStatus::Yes);
+    if let Some(point) = &mut record.restore_point {
+        point.containers.extend(containers);
+    }
+    if !draft.state.revision_phase(&revision).is_unaccepted() {
+        draft.state.record_event(&revision, RevisionEvent::Assigned);
+    }
+    // The run becomes `RolledBack` again when the member confirms.
+    let latest = draft.state.run().filter(|run| run.phase == RunPhase::RolledBack && !run.is_accepted());
+    if let Some(id) = latest.map(|run| run.id) {
+        draft.update_run(id, |run, _| run.phase = RunPhase::Failed);
+    }
+    draft.discard_tally();
+    draft.needs_replan = true;
+    let message = format!(
+        "Rejected revision {} runs on cluster {name} again, for example after a restore from a backup. It is being replaced.",
+        revision.short()
+    );
+    draft.emit_event(EventKind::Warning, "RejectedRevisionReturned", &message);
+}
+
+/// Makes the accepted run observe a member and apply its revision again, as a return to content that the member has run.
+pub(in crate::decide) fn observe_again(draft: &mut Draft<'_>, name: &MemberName) {
+    let accepted_hashes = accepted_hashes(draft, name);
+    let Some(record) = draft.record_mut(name) else { return };
+    record.accepted_hashes = accepted_hashes.into();
+    record.phase = MemberPhase::Planned;
+    record.is_deadline_suspended = false;
+    draft.needs_replan = true;
+}
