@@ -1,8 +1,11 @@
-//! A rollout that is deleted in the middle of a run and created again.
+//! A rollout that is deleted in the middle of a run, mostly with `--cascade=orphan`, and created again.
+
+mod rejections;
 
 use crds::Phase;
 use e2e::playground::Playground;
 
+use crate::common::deletion::orphan;
 use crate::common::shared::Group;
 use crate::common::{
     EAST, WEST, apply, delete_and_withdraw, kubectl_on, member_kubectl, rollout_of, shared, wait_for_output,
@@ -178,13 +181,12 @@ async fn run_until_pause(playground: &Playground, name: &str, payload: &str) {
 /// Updates both members, and deletes the rollout before its run succeeds. The next rollout may overtake the withdrawal.
 async fn run_and_delete(playground: &Playground, name: &str, payload: &str) {
     run_until_pause(playground, name, payload).await;
-    playground.kubectl().ok(&["delete", "csro", name]).await.unwrap();
+    orphan(playground, name).await;
 }
 
 async fn replace(playground: &Playground, name: &str, manifest: &str) {
-    let file = playground.dir().join(format!("{name}.yaml"));
-    std::fs::write(&file, manifest).unwrap();
-    playground.kubectl().ok(&["replace", "--force", "-f", file.to_str().unwrap()]).await.unwrap();
+    orphan(playground, name).await;
+    apply(playground, manifest).await;
 }
 
 fn rollout(name: &str, payload: &str, strategy: &str) -> String {

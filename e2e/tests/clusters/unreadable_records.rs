@@ -120,7 +120,7 @@ async fn agent_replaces_a_damaged_assignment_and_deletion_and_discard_end_the_da
     assert_fails(&run_store_command(&playground, &["discard", "--prefix", "rollouts/"]).await, &["resume"]);
     delete_and_withdraw(&playground, "checkout").await;
     let at_once = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100}], soak: 1}}";
-    apply(&playground, &rollout("checkout", &targets(), V2, at_once)).await;
+    apply(&playground, &rollout("checkout", &targets(), crate::common::V4, at_once)).await;
     wait_for_run(&playground, "checkout", 1, Phase::Succeeded).await;
 
     overwrite(&playground, "retained/gone/prod", DAMAGED);

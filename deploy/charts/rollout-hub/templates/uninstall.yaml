@@ -1,6 +1,7 @@
 {{- include "rollout-hub.completeValues" . -}}
 {{- /*
-Post-delete hook that removes the controller's finalizers, which would otherwise block the deletion of rollouts.
+Post-delete hook that removes the controller's finalizers, which would otherwise block the deletion of rollouts
+and members.
 
 Tools that apply the output of `helm template` may ignore hook annotations. `lookup` finds nothing there, so by default
 they get neither the Job nor its permissions. A Job that is applied anyway does nothing while the controller exists.
@@ -31,7 +32,7 @@ metadata:
   {{- include "rollout-hub.postDeleteHook" (list . -1) | nindent 2 }}
 rules:
 - apiGroups: [rollout.example.com]
-  resources: [clusterscoperollouts]
+  resources: [clusterscoperollouts, memberclusters]
   verbs: [get, list, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

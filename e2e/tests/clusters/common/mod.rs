@@ -8,6 +8,7 @@ pub mod browser;
 pub mod canary;
 pub mod controllers;
 pub mod decision_log;
+pub mod deletion;
 pub mod docs;
 pub mod gates;
 pub mod gitops;
@@ -235,11 +236,11 @@ pub async fn wait_for_none(kubectl: &Kubectl, kind: &str) {
     wait_for_output(kubectl, &["get", kind, "-o", "name"], "").await;
 }
 
-/// Deletes the named rollout, or all with `--all`, and waits until every agent has removed the assignments.
+/// Deletes the named rollout, or all with `--all`, without a rollback. Waits until every agent has removed the assignments.
 ///
 /// A deletion waits for no member (rule 34). Until the withdrawal arrives, an agent reverts changes to the objects.
 pub async fn delete_and_withdraw(playground: &Playground, name: &str) {
-    playground.kubectl().ok(&["delete", "csro", name, "--timeout=60s"]).await.unwrap();
+    deletion::orphan(playground, name).await;
     let mut get = vec!["get", "roas", "--ignore-not-found", "-o", "name"];
     get.extend((name != "--all").then_some(name));
     for member in playground.member_names() {

@@ -51,18 +51,16 @@ pub static ONE: SharedFleet = SharedFleet::new("one", |dir| {
 pub static THREE: SharedFleet = SharedFleet::new("three", |dir| Options::new(dir, 3, 1).named(&[EAST, WEST, MARS]));
 /// Ten numbered members and three controllers.
 pub static TEN: SharedFleet = SharedFleet::new("ten", |dir| Options::new(dir, 10, 3));
-/// Two members and three controllers with fault injection. The second agent has no webhook.
+/// Two members and three controllers. The second agent has no webhook.
 pub static REPLICATED: SharedFleet = SharedFleet::new("replicated", |dir| {
     Options {
-    faults: true,
     analysis_jobs: job_rules(),
     ..Options::new(dir, 2, 3).named(&[EAST, WEST]).without_webhook(&[WEST]).with_manifests("shop", json!([{"apiGroups": [""], "resources": ["configmaps"]}, {"apiGroups": ["apps"], "resources": ["deployments"]}]))
 }
 });
-/// Three fake members and three controllers with fault injection, for tests of the hub alone. The first fake has the label
+/// Three fake members and three controllers, for tests of the hub alone. The first fake has the label
 /// `env: staging`, and the others `env: prod`. Fakes are not reset, so each test needs its own rollout name.
-pub static FAKES: SharedFleet =
-    SharedFleet::new("fakes", |dir| Options { fakes: 3, faults: true, ..Options::new(dir, 0, 3) });
+pub static FAKES: SharedFleet = SharedFleet::new("fakes", |dir| Options { fakes: 3, ..Options::new(dir, 0, 3) });
 /// Two numbered members and Prometheus.
 pub static TWO_WITH_PROMETHEUS: SharedFleet =
     SharedFleet::new("measured-two", |dir| Options::new(dir, 2, 1).with_prometheus());
@@ -193,7 +191,8 @@ impl SharedFleet {
     fn start(&self) -> Box<RunningFleet> {
         let dir = TestDir::new(self.name).unwrap();
         let runtime = Runtime::new().unwrap();
-        let options = (self.options)(dir.path().join("playground"));
+        // A reset needs fault injection to delete what earlier tests have rejected.
+        let options = Options { faults: true, ..(self.options)(dir.path().join("playground")) };
         let reservation = runtime.block_on(capacity::reserve_shared(1 + options.members.len(), self.name));
         let fleet = runtime.block_on(Fleet::start(reservation, options, Progress::stderr()));
         let baseline = Baseline::capture(&fleet);

@@ -861,9 +861,10 @@ proptest! {
             sim.state.rolling_back_run().is_some()
         };
         scenario.sim.deleted = true;
+        scenario.decide();
         if rolling_back(&scenario.sim) {
             // The rollback is bounded by the deadlines, even if members stay unreachable.
-            scenario.decide();
+            scenario.decide_all();
             scenario.pass_deadlines();
             // The new leader's grace period also ends. Members queued behind unreachable ones have their own deadlines.
             for member in scenario.sim.member_names() {

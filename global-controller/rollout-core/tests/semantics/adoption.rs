@@ -251,7 +251,7 @@ fn rule_42_deleted_rollout_known_only_to_members_is_withdrawn() {
     let lines = sim.lose_and_adopt();
     assert!(lines.iter().any(|line| line.starts_with("Withdraw m1")), "{lines:?}");
     assert!(sim.state.is_fully_deleted());
-    assert_eq!(sim.running_images(), ["shop:v2", "shop:v1"], "no workload changes");
+    assert_eq!(sim.running_images(), ["shop:v1", "shop:v1"], "the unfinished run is rolled back");
 }
 
 #[test]

@@ -162,7 +162,7 @@ fn deletion_finishes_the_rollback_of_a_failed_member() {
     sim.advance(60);
     sim.decide();
     assert_eq!(sim.assignments["m02"].spec.intent, Intent::Rollback, "setup");
-    sim.deleted = true;
+    sim.orphan();
     sim.settle();
     assert_eq!(sim.running_tags(), "v2 v1 v2");
 }

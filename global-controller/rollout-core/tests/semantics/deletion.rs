@@ -1,4 +1,6 @@
-//! Rule 34: deletion withdraws the assignments, changes no workload and waits for no member.
+//! Rule 34: deletion withdraws the assignments and waits for no member. With `--cascade=orphan`, it changes no workload.
+
+mod unfinished_runs;
 
 use crds::ReportOutcome;
 
@@ -7,6 +9,7 @@ use crate::simulation::{Simulation, Spec};
 fn two_updated_in_pause() -> Simulation {
     let mut sim = Simulation::with_fleet(4, Spec::selecting("[{setWeight: 50, pause: 60}]"));
     sim.settle();
+    sim.hub.is_orphaned = true;
     sim
 }
 

@@ -1,5 +1,7 @@
 //! Rules 12, 28, 32 and 33: individual member failures within the failure budget.
 
+mod remembered;
+
 use crds::{Phase, ReportOutcome};
 
 use crate::simulation::{Simulation, Spec, millis};

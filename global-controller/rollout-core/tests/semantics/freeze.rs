@@ -183,7 +183,10 @@ fn rule_77_tenant_cannot_start_an_update_during_a_freeze() {
         match attempt {
             "new payload" | "expedite" => set_image(&mut sim, "v4"),
             "undo" => set_image(&mut sim, "v2"),
-            "recreate" => assert!(sim.recreate()),
+            "recreate" => {
+                assert!(sim.recreate());
+                set_image(&mut sim, "v4");
+            }
             "retry" => drop(sim.submit_action(ActionKind::Retry)),
             _ => set_image(&mut sim, "v3"),
         }

@@ -114,8 +114,7 @@ fn deletion_at_any_phase_has_no_findings() {
                 [""; 0]
             );
         }
-        sim.send_report("m1", ReportOutcome::Withdrawn);
-        sim.decide();
+        sim.settle();
         assert!(sim.state.is_fully_deleted(), "deleted while waiting for {stop}");
     }
 }

@@ -337,3 +337,24 @@ fn rule_94_rejected_revision_opens_no_approval_of_a_stage_that_never_ran_the_acc
     sim.run_for(200);
     assert_eq!(sim.running_tags(), "v2 v1 v2");
 }
+
+#[test]
+fn rule_94_stage_that_changes_a_member_after_a_no_op_opens_the_rollback_window() {
+    let mut sim = adoption("prod1", &[("prod", "soak: 30")]);
+    sim.edit(|spec| spec.rollback = Some("{window: 1h}".to_owned()));
+    sim.run_for(7_200);
+    sim.join("prod2");
+    set_live(&mut sim, "prod2", "v0");
+    assert_eq!(events(&sim.run_for(120), "RollbackWindowStarted").len(), 1);
+    sim.assert_fleet("done", "v1 v1");
+    let window = sim.status.rollback.clone().and_then(|rollback| rollback.window_ends_at);
+    assert!(window.is_some());
+
+    // An edit starts a run that changes nothing.
+    sim.set_stages(&[("prod", "soak: 60")]);
+    sim.settle();
+    assert_eq!(sim.status.rollback.clone().and_then(|rollback| rollback.window_ends_at), window);
+    sim.degrade("prod2");
+    sim.run_for(1_200);
+    assert_eq!(sim.running_tags(), "v1 v0");
+}

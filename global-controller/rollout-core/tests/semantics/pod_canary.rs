@@ -165,9 +165,9 @@ fn rule_89_deselected_canary_is_rolled_back() {
 }
 
 #[test]
-fn rule_89_deletion_rolls_back_only_the_canaries() {
+fn rule_89_orphaning_rolls_back_only_the_canaries() {
     let mut sim = started("[{setWeight: 50}, {setWeight: 100, pods: 1, pause: 60}]");
-    sim.deleted = true;
+    sim.orphan();
     sim.settle();
     assert_eq!(running_pods(&sim), "v2 v1");
     assert!(sim.state.header.finalizer_released);

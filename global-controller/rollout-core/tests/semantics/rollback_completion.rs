@@ -210,7 +210,7 @@ fn rule_34_deletion_during_a_rollback_finishes_the_rollback_first() {
         assignments.into_iter().partition(|line| line.starts_with("Withdraw "));
     assert_eq!(withdrawals.len(), 4, "{withdrawals:?}");
     assert_eq!(others, ["Retain m03: previous v0"], "only m03 has not rolled back");
-    assert_eq!(sim.decide_commands(), ["ReleaseFinalizer"]);
+    assert_eq!(sim.decide_commands(), ["RetainRejections", "ReleaseFinalizer"]);
 }
 
 #[test]

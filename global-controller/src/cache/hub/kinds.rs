@@ -144,7 +144,13 @@ impl CachedKind for MemberCluster {
     /// Returns the previously cached member, or a cordoned placeholder. The member must still exist, or its assignments
     /// would be dropped. The cordon keeps a placeholder from receiving new ones.
     fn fallback(item: &RawObject, _: Problem, cache: &HubCache) -> Option<Self> {
-        let cached = previously_cached::<Self>(item, cache);
+        let mut cached = previously_cached::<Self>(item, cache);
+        // The controller must still see a deletion, and be able to remove its finalizer.
+        if let Some(Self { metadata, .. }) = &mut cached {
+            metadata.resource_version.clone_from(&item.metadata.resource_version);
+            metadata.deletion_timestamp.clone_from(&item.metadata.deletion_timestamp);
+            metadata.finalizers.clone_from(&item.metadata.finalizers);
+        }
         let spec = MemberClusterSpec { cordoned: true, ..MemberClusterSpec::default() };
         let cordoned = || Self { metadata: item.metadata.clone(), spec, status: item.status() };
         Some(cached.unwrap_or_else(cordoned))

@@ -1,7 +1,7 @@
 //! Resets a shared fleet to its initial state between tests.
 //!
-//! After a reset, all parts run with their initial configuration and default traffic. The hub has no rollouts, actions
-//! or Events. The members have no assignments, their nodes are schedulable, and their sample workloads are pristine.
+//! After a reset, all parts run with their initial configuration and default traffic. The hub has no rollouts, actions,
+//! rejections or Events. The members have no assignments, their nodes are schedulable, and their sample workloads are pristine.
 //! Other objects that a test created remain, so tests must use unique names. The controllers' history and counters and
 //! the Prometheus series also remain, except for past errors.
 
@@ -17,7 +17,7 @@ use kube::{Api, Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::common::{controllers, eventually, member_kubectl, wait_for_rolled_out};
+use crate::common::{controllers, deletion, eventually, member_kubectl, wait_for_rolled_out};
 
 /// A fleet's initial settings.
 pub struct Baseline {
@@ -54,9 +54,11 @@ impl Baseline {
         if playground.prometheus().is_ok() {
             playground.set_traffic_rules(&[]).unwrap();
         }
+        deletion::orphan(playground, "--all").await;
+        deletion::forget_rejections(playground).await;
         playground
             .kubectl()
-            .ok(&["delete", "csro,rolloutactions,roat,ropol,rostrat", "--all", "--timeout=100s"])
+            .ok(&["delete", "rolloutactions,roat,ropol,rostrat", "--all", "--timeout=100s"])
             .await
             .unwrap();
         join_all(playground.member_names().iter().map(|member| restore_member(playground, member))).await;
