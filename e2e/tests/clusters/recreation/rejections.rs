@@ -32,10 +32,11 @@ fn rule_33_cluster_that_is_selected_again_needs_a_retry() {
         wait_for_output(&member_kubectl(playground, WEST), &assignment, "").await;
         apply(playground, &rollout(name, &payload, strategy)).await;
         let is_failed = |status: &ClusterScopeRolloutStatus| {
-            status.clusters.iter().any(|cluster| cluster.name == WEST && cluster.state == "RolledBack")
+            let is_listed = status.clusters.iter().any(|cluster| cluster.name == WEST && cluster.state == "RolledBack");
+            is_listed && status.observed_generation == 3 && status.waiting_on.is_none()
         };
         let status = wait_for_status(playground, name, "to list the failed cluster", is_failed).await;
-        assert_eq!((status.counts.healthy, status.counts.total, status.waiting_on), (1, 2, None));
+        assert_eq!((status.counts.healthy, status.counts.failed), (1, 1));
         let generation = ["-n", "shop", "get", "deploy", name, "-o=jsonpath={.metadata.generation}"];
         assert_eq!(kubectl_on(playground, WEST, &generation).await, "3", "one update and one rollback");
 
