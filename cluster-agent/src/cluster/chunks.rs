@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use crds::{AGENT_MANAGER, MEMBER_RECORD_FORMAT, RECORD_FORMAT_KEY, short_sha256};
+use crds::{AGENT_MANAGER, RECORD_FORMAT, RECORD_FORMAT_KEY, short_sha256};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{DeleteParams, ListParams, ObjectMeta, PostParams, Preconditions};
@@ -138,7 +138,7 @@ impl ChunkStore {
         }
         // Serializing plain data cannot fail.
         data.extend(index.map(|index| (INDEX_KEY.to_owned(), serde_json::to_string(&index).unwrap_or_default())));
-        data.insert(RECORD_FORMAT_KEY.to_owned(), MEMBER_RECORD_FORMAT.to_string());
+        data.insert(RECORD_FORMAT_KEY.to_owned(), RECORD_FORMAT.to_string());
         let mut object = ConfigMap { data: Some(data), ..head.object.clone().unwrap_or_default() };
         object.metadata.name = Some(head.name.clone());
         let operation = "write the rollout state ConfigMap";

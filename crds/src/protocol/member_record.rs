@@ -3,8 +3,9 @@
 //! A record that an agent cannot read never counts as absent. Otherwise, the agent would take the live state of a rejected
 //! revision for the previous state.
 
-/// The format of the records that this release writes. A record without a number has format 2 or older.
-pub const MEMBER_RECORD_FORMAT: u32 = 3;
+/// The format of everything that this release stores: the store's records, the checkpoint, and the records of agents. Raise it when
+/// an earlier release would misread one of them, or when the same spec gets another hash. A record without a number has format 2 or older.
+pub const RECORD_FORMAT: u32 = 3;
 /// The key of the format number in the data of an agent's `ConfigMap`.
 pub const RECORD_FORMAT_KEY: &str = "format";
 /// The annotation with the format number of a `RolloutAssignment`. Agents omit it until that object's format changes,
@@ -16,7 +17,7 @@ pub const RECORD_FORMAT_ANNOTATION: &str = "rollout.example.com/format";
 pub enum UnreadableRecord {
     /// A newer agent wrote the record, in this format.
     #[error(
-        "it has format {0}, but this release supports up to format {MEMBER_RECORD_FORMAT}; use the release that wrote \
+        "it has format {0}, but this release supports up to format {RECORD_FORMAT}; use the release that wrote \
          it, or a later one"
     )]
     Newer(u32),
@@ -36,10 +37,10 @@ impl UnreadableRecord {
 ///
 /// # Errors
 ///
-/// Fails if the number exceeds [`MEMBER_RECORD_FORMAT`], or is not a number.
+/// Fails if the number exceeds [`RECORD_FORMAT`], or is not a number.
 pub fn check_record_format(format: Option<&str>) -> Result<(), UnreadableRecord> {
     match format.map(str::parse) {
-        Some(Ok(found)) if found > MEMBER_RECORD_FORMAT => Err(UnreadableRecord::Newer(found)),
+        Some(Ok(found)) if found > RECORD_FORMAT => Err(UnreadableRecord::Newer(found)),
         Some(Err(_)) => Err(UnreadableRecord::damaged(&"its format is not a number")),
         Some(Ok(_)) | None => Ok(()),
     }

@@ -1,6 +1,6 @@
 //! An agent reports a record in its cluster that is damaged or has a newer format, and changes nothing.
 
-use crds::{MEMBER_RECORD_FORMAT, Phase};
+use crds::{Phase, RECORD_FORMAT};
 use e2e::playground::Playground;
 use serde_json::{Value, json};
 
@@ -64,7 +64,7 @@ fn unreadable_snapshot_or_bundle_holds_the_next_revision() {
         ];
         for (run, (name, change, reason)) in (2..).zip(cases) {
             let original = read_data(playground, "rollout-system", name).await;
-            assert_eq!(original["format"], MEMBER_RECORD_FORMAT.to_string());
+            assert_eq!(original["format"], RECORD_FORMAT.to_string());
             patch_record(playground, name, &change).await;
             let changed = read_data(playground, "rollout-system", name).await;
 

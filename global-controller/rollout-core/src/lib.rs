@@ -78,7 +78,7 @@ pub use planning::withholding::Delivery;
 pub use preview::transitions::{ContentVersion, Transition, transitions};
 pub use preview::{PlanPreflight, preview};
 pub use progress::reports::MemberProblem;
-pub use recovery::checkpoint::{RECORD_FORMAT, checkpoint_format};
+pub use recovery::checkpoint::checkpoint_format;
 pub use recovery::hub::{detect_hub_restore, is_missing};
 pub use recovery::is_recovering;
 pub use status::alerts::{Alert, alerts};

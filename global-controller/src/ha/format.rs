@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use rollout_core::RECORD_FORMAT;
+use crds::RECORD_FORMAT;
 use store::{Store, TermFence, TxnOutcome};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

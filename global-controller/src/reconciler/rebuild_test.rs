@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use crds::RECORD_FORMAT;
 use crds::{ClusterScopeRolloutStatus, Intent, Reason};
-use rollout_core::{RECORD_FORMAT, RunPhase, Timestamp};
+use rollout_core::{RunPhase, Timestamp};
 use serde_json::{Value, json};
 
 use super::*;

@@ -7,7 +7,7 @@ pub mod history;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{IntOrPercent, MEMBER_RECORD_FORMAT, UnreadableRecord, WORKLOAD_MANAGER_PREFIX};
+use crds::{IntOrPercent, RECORD_FORMAT, UnreadableRecord, WORKLOAD_MANAGER_PREFIX};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -153,7 +153,7 @@ pub struct BorrowedFields {
 
 impl Default for BorrowedFields {
     fn default() -> Self {
-        let format = Some(MEMBER_RECORD_FORMAT);
+        let format = Some(RECORD_FORMAT);
         Self { format, pods: None, is_recreating: false, previous: None, fields: BTreeMap::new() }
     }
 }

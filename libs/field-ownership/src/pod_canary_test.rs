@@ -1,7 +1,7 @@
 //! Tests for borrowing the fields of a rolling update and giving them back.
 
 use crds::IntOrPercent::{self, Count, Percent};
-use crds::{MEMBER_RECORD_FORMAT, UnreadableRecord};
+use crds::{RECORD_FORMAT, UnreadableRecord};
 use serde_json::{Value, json};
 
 use crate::pod_canary::history::{History, ReplicaSet, extract_template};
@@ -121,7 +121,7 @@ fn rule_89_only_a_new_canary_gets_the_format_number() {
     let mut held = write(&write(&deployment(), Some(Count(1))), Some(Count(1)));
     let annotation = &mut held["metadata"]["annotations"][ANNOTATION];
     let mut record: Value = serde_json::from_str(annotation.as_str().unwrap()).unwrap();
-    assert_eq!(record["format"], MEMBER_RECORD_FORMAT);
+    assert_eq!(record["format"], RECORD_FORMAT);
     record.as_object_mut().unwrap().retain(|key, _| key != "format");
     *annotation = record.to_string().into();
     assert_eq!(write(&held, Some(Count(1))), held);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{AGENT_MANAGER, FENCES_CONFIG_MAP, FENCES_KEY, MEMBER_RECORD_FORMAT, RECORD_FORMAT_KEY};
+use crds::{AGENT_MANAGER, FENCES_CONFIG_MAP, FENCES_KEY, RECORD_FORMAT, RECORD_FORMAT_KEY};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::PostParams;
 use kube::{Api, Client};
@@ -57,7 +57,7 @@ impl FenceStore {
         object.metadata.name = Some(FENCES_CONFIG_MAP.to_owned());
         let data = object.data.get_or_insert_with(BTreeMap::new);
         data.insert(FENCES_KEY.to_owned(), text);
-        data.insert(RECORD_FORMAT_KEY.to_owned(), MEMBER_RECORD_FORMAT.to_string());
+        data.insert(RECORD_FORMAT_KEY.to_owned(), RECORD_FORMAT.to_string());
         if is_new {
             call("create the fences ConfigMap", self.api.create(&parameters, &object)).await.map(drop)
         } else {

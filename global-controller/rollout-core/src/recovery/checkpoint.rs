@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crds::{ClusterScopeRolloutStatus, Revision, StagePhase};
+use crds::{ClusterScopeRolloutStatus, RECORD_FORMAT, Revision, StagePhase};
 use serde::{Deserialize, Serialize};
 
 use crate::common::{RunId, RunNumber, StageName, Timestamp};
@@ -15,10 +15,6 @@ use crate::model::{
     Acceptance, Cause, ContentId, ContentProgress, Coverage, Effect, FailedClusters, Failure, Inputs, Payload,
     Pipeline, Revisions, RolledBackImages, RolloutState, Run, RunPhase, Stage, strategy_key,
 };
-
-/// The format of the store's records and of the checkpoint. Raise it when an earlier release would misread what this one
-/// writes, or when the same spec gets another hash.
-pub const RECORD_FORMAT: u32 = 3;
 
 /// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64
 /// KiB. Content that is omitted goes through the steps again.

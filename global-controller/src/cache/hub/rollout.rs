@@ -388,7 +388,7 @@ fn parsed_hash(spec: &ClusterScopeRolloutSpec) -> SpecHash {
 /// Names the releases whose hashes are comparable. An upgraded CRD can prune a field without raising the generation, which
 /// must not count as a restored hub.
 fn hash_release() -> String {
-    format!("{}, format {}", env!("CARGO_PKG_VERSION"), rollout_core::RECORD_FORMAT)
+    format!("{}, format {}", env!("CARGO_PKG_VERSION"), crds::RECORD_FORMAT)
 }
 
 /// Gives access to the rollout's metadata.

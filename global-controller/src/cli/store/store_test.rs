@@ -99,7 +99,7 @@ async fn offline_backup_restores_with_an_epoch_above_the_stored_one() {
 async fn backup_of_a_newer_format_is_not_restored() {
     let dir = tempfile::tempdir().unwrap();
     let store = open_store(&config(dir.path(), "old")).await;
-    let newer = rollout_core::RECORD_FORMAT + 1;
+    let newer = crds::RECORD_FORMAT + 1;
     let put = Op::Put { key: keys::FORMAT.to_owned(), value: newer.to_string().into() };
     store.txn(None, Vec::new(), vec![put]).await.unwrap();
     store.close().await;

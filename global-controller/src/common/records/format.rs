@@ -2,7 +2,7 @@
 //!
 //! A leader raises the number before it writes anything else. A store without one has format 1 or 2.
 
-use rollout_core::RECORD_FORMAT;
+use crds::RECORD_FORMAT;
 
 use super::parse;
 use crate::common::keys;
