@@ -33,9 +33,9 @@ pub(crate) fn judge_catch_ups(view: RunView<'_>) -> Vec<(&MemberName, CatchUpRes
     }
     let mut results = Vec::new();
     for active in AnalysisRun::of_stages(run).iter().filter(|active| active.subject == Subject::CatchUp) {
-        let SortedSeries { judged, dismissed } = active.sort_series(state, inputs);
+        let SortedSeries { judged, skipped } = active.sort_series(state, inputs);
         let mut by_member: BTreeMap<&MemberName, Vec<&Series<'_>>> = BTreeMap::new();
-        for series in judged.iter().chain(&dismissed) {
+        for series in judged.iter().chain(&skipped) {
             series.key.member.iter().for_each(|name| by_member.entry(name).or_default().push(series));
         }
         let is_in_stage = |name: &&MemberName| tally.progress_of(name).is_some_and(|one| one.stage == active.stage);
@@ -93,7 +93,7 @@ fn judge_member(
     if let Some(text) = active.gate.alerts.iter().find_map(|rule| rule.missing_watchdog([name].into_iter(), inputs)) {
         return Some(CatchUpResult::Held { verdict: Verdict::NoData, text });
     }
-    let mut judged = own.iter().filter(|series| !series.is_dismissed());
+    let mut judged = own.iter().filter(|series| !series.is_skipped());
     let is_measured = if active.gate.metrics.iter().any(|metric| metric.rule.is_success_rate()) {
         judged.any(|series| series.metric.rule.is_success_rate())
     } else {
@@ -104,7 +104,7 @@ fn judge_member(
 
 /// Returns whether a series has passed at the end of its member's pause, or has had nothing to measure until then.
 fn has_passed(series: &Series<'_>, ends_at: Timestamp, state: &RolloutState) -> bool {
-    if series.is_dismissed() {
+    if series.is_skipped() {
         return series.has_had_time_to_appear(Some(ends_at), state);
     }
     series.has_passed_since(ends_at)

@@ -29,7 +29,7 @@ impl Series<'_> {
     /// Returns whether the series is implied and has no data, and nothing shows that it should have.
     ///
     /// A queue worker has no request series. A web server that hangs has none either, but its baseline has.
-    pub(super) fn is_dismissed(&self) -> bool {
+    pub(super) fn is_skipped(&self) -> bool {
         let Some(latest) = self.latest.filter(|latest| latest.verdict == Verdict::NoData) else { return false };
         let had_data = self.baseline.is_some_and(|baseline| match self.metric.rule {
             Rule::SuccessRate { min_requests, .. } => baseline.requests.total >= f64::from(min_requests),
@@ -39,7 +39,7 @@ impl Series<'_> {
         self.is_implied() && !has_served && !self.has_failures()
     }
 
-    /// Returns whether a dismissed series was still without data at the end of its pause.
+    /// Returns whether a skipped series was still without data at the end of its pause.
     pub(super) fn has_had_time_to_appear(&self, ends_at: Option<Timestamp>, state: &RolloutState) -> bool {
         let previous = self.key.member.as_ref().and_then(|member| state.members.get(member)?.previous());
         let is_installed = self.run.payload.manifests().is_some() && previous.is_some_and(|one| one.revision.is_none());
@@ -55,7 +55,7 @@ impl Series<'_> {
 pub(crate) fn find_gaps(run: &Run, state: &RolloutState, inputs: &Inputs) -> Gaps {
     let mut notes = Vec::from_iter(run.describe_missing_default_gate(run.stage_index).map(str::to_owned));
     let Some(pause) = AnalysisRun::of_pause(run) else { return Gaps { notes, is_total: false } };
-    let SortedSeries { judged, dismissed } = pause.sort_series(state, inputs);
+    let SortedSeries { judged, skipped } = pause.sort_series(state, inputs);
     let members = pause.measurable_members(state, inputs);
     if members.is_empty() {
         notes.push(format!("requests{} (no cluster has pods)", format::in_stage(run.stage_name())));
@@ -67,15 +67,15 @@ pub(crate) fn find_gaps(run: &Run, state: &RolloutState, inputs: &Inputs) -> Gap
         let cause = inputs.report(name)?.1.workload.as_ref()?.untested_config.as_ref()?;
         Some(format!("a part of the release on cluster {name} ({cause})"))
     }));
-    notes.extend(describe_dismissed(&dismissed));
+    notes.extend(describe_skipped(&skipped));
     let notes = notes.iter().take(MAX_STAGE_NOTES).map(|note| format::truncate_middle(note, MAX_NOTE_CHARS)).collect();
     Gaps { notes, is_total: judged.is_empty() && !pause.has_alert_evidence(inputs) }
 }
 
-/// Names the workloads and the members whose success rates are dismissed, for each cause.
-fn describe_dismissed(dismissed: &[Series<'_>]) -> impl Iterator<Item = String> {
+/// Names the workloads and the members whose success rates are skipped, for each cause.
+fn describe_skipped(skipped: &[Series<'_>]) -> impl Iterator<Item = String> {
     let mut groups: BTreeMap<_, (BTreeSet<String>, BTreeSet<&MemberName>)> = BTreeMap::new();
-    for series in dismissed.iter().filter(|series| series.metric.rule.is_success_rate()) {
+    for series in skipped.iter().filter(|series| series.metric.rule.is_success_rate()) {
         let check =
             if series.metric.rule.ignores_server_errors() { "client errors and traffic of" } else { "requests to" };
         let is_absent = series.latest.is_some_and(|latest| latest.total_is_empty);

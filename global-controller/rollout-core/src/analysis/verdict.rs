@@ -144,7 +144,7 @@ impl GateEvaluation {
 
     /// Evaluates the gate of a pause or soak.
     fn evaluate_active(active: &AnalysisRun<'_>, state: &RolloutState, inputs: &Inputs) -> Self {
-        let SortedSeries { judged: mut all_series, dismissed } = active.sort_series(state, inputs);
+        let SortedSeries { judged: mut all_series, skipped } = active.sort_series(state, inputs);
         let is_expired = active.is_expired(inputs.now);
         let is_all_implied = active.gate.metrics.iter().all(|metric| metric.is_implied);
         let mut result = if all_series.is_empty() && is_all_implied {
@@ -156,7 +156,7 @@ impl GateEvaluation {
             evaluate_series(active, &mut all_series, state, inputs)
         };
         if result.verdict == Some(Verdict::Pass)
-            && let Some(early) = dismissed.iter().find(|series| !series.has_had_time_to_appear(active.ends_at, state))
+            && let Some(early) = skipped.iter().find(|series| !series.has_had_time_to_appear(active.ends_at, state))
         {
             result = SeriesVerdict::of(early, None, early.describe());
         }
@@ -328,7 +328,7 @@ fn evaluate_series(
 pub(super) struct SortedSeries<'a> {
     pub judged: Vec<Series<'a>>,
     /// The series that no user has asked for, and that have nothing to measure (rule 96).
-    pub dismissed: Vec<Series<'a>>,
+    pub skipped: Vec<Series<'a>>,
 }
 
 impl<'a> AnalysisRun<'a> {
@@ -350,7 +350,7 @@ impl<'a> AnalysisRun<'a> {
             }
         }
         remove_idle(&mut all_series, Series::is_idle);
-        let dismissed = all_series.extract_if(.., |series| series.is_dismissed()).collect();
+        let skipped = all_series.extract_if(.., |series| series.is_skipped()).collect();
         all_series.retain(|series| !series.is_accepted_without_data());
         // A user who drains a cluster and cordons it does not expect requests there.
         all_series.retain(|series| {
@@ -362,7 +362,7 @@ impl<'a> AnalysisRun<'a> {
         {
             all_series.clear();
         }
-        SortedSeries { judged: all_series, dismissed }
+        SortedSeries { judged: all_series, skipped }
     }
 
     /// Removes the undecided series that the gate does not wait for, and returns their members (rule 92).

@@ -172,7 +172,8 @@ fn next_members(view: RunView<'_>, stage: usize) -> Vec<MemberName> {
     let mut ready: Box<dyn Iterator<Item = &MemberName>> = Box::new(view.in_stage(stage, Category::Ready));
     if view.run.stage_at(stage).has_succeeded() {
         // A member that waits for its baseline keeps its place, so that the members after it need not be examined.
-        ready = Box::new(ready.take_while(move |name| !lacks_baseline(view, stage, name)));
+        let lacks_baseline = lacks_baseline(view, stage);
+        ready = Box::new(ready.take_while(move |name| !lacks_baseline(name)));
     } else if stage == view.run.stage_index
         && let Some(preflight) = Preflight::of(view.run, state, inputs)
     {

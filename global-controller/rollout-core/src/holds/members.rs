@@ -245,7 +245,7 @@ pub(crate) fn check_updates(view: RunView<'_>) -> Result<(), WaitingOn> {
     })?;
     check_policies(view, Category::PolicyHeld)?;
     check_policies(view, Category::WindowClosed)?;
-    if let Some((_, name)) = list_lacking_baselines(view).next() {
+    if let Some(name) = list_lacking_baselines(view).next() {
         let diagnosis = Diagnosis::new(format!("on cluster {name}"));
         return Err(WaitingOn::Preflight { finding: PreflightFinding::Pending, diagnosis });
     }
