@@ -128,6 +128,7 @@ reasons! {
         Frozen: Delay, Itself, Public, "Updates frozen";
         Measurement: Routine, Itself, Public, "Waiting for measurements";
         Observation: Routine, Itself, Public, "Waiting for clusters to report their state";
+        Cleanup: Delay, Itself, Public, "Deleting dropped objects";
         MemberHealth: Routine, Itself, Public, "Waiting for clusters to become healthy";
         MemberDisrupted: Delay, Itself, Public, "Waiting for pods after scaling or replacement";
         MemberUnhealthy: Delay, Itself, Public, "Cluster no longer healthy";

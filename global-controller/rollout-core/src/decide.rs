@@ -13,6 +13,7 @@ mod build_assignment;
 pub(crate) mod build_run;
 mod catch_up;
 mod claims;
+mod cleanup;
 mod delayed;
 mod deletion;
 mod domains;
@@ -105,6 +106,7 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
         assign::maintain_assignments(draft);
         assign::assign_updates(draft);
         rollback::end_rollbacks(draft);
+        cleanup::assign_deletions(draft);
     }
     delayed::record_waits_for_fix(draft);
     no_op::replan_if_settled(draft);

@@ -9,6 +9,7 @@
 // A hold is returned a few times per decision, not per member, so boxing it would gain nothing.
 #![allow(clippy::result_large_err)]
 
+pub(crate) mod cleanup;
 pub(crate) mod members;
 pub(crate) mod rollback;
 

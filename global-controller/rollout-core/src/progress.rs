@@ -1,6 +1,7 @@
 //! Derives the progress of runs and rollbacks from member records and agent reports.
 
 pub(crate) mod category;
+pub(crate) mod cleanup;
 pub(crate) mod crashes;
 pub(crate) mod hooks;
 pub(crate) mod pod_canary;

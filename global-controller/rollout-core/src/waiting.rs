@@ -297,6 +297,13 @@ pub enum WaitingOn {
         /// The verdict, if the first member needs a user.
         verdict: Option<Verdict>,
     },
+    /// Members have yet to delete objects that the accepted revision has dropped.
+    Cleanup {
+        /// The members of the current wave.
+        members: ShortList<MemberName>,
+        /// The number of members that still have the objects.
+        remaining: usize,
+    },
     /// All admitted members that could be updated are cordoned.
     Cordoned {
         /// The names of the members.
@@ -508,6 +515,7 @@ impl WaitingOn {
             Self::MemberUnhealthy { .. } => Reason::MemberUnhealthy,
             Self::MemberDisrupted { .. } => Reason::MemberDisrupted,
             Self::MemberUnreachable { .. } => Reason::MemberUnreachable,
+            Self::Cleanup { .. } => Reason::Cleanup,
             Self::CatchUpHeld { .. } => Reason::CatchUpHeld,
             Self::CatchUpAnalysis { verdict, .. } => match verdict {
                 None | Some(Verdict::Pass) => Reason::Measurement,

@@ -154,7 +154,8 @@ fn choose_action(
     }
     let is_irreversible = (!is_undone && is_running(object, live))
         || (!is_added && (has_allocated_address(object, live) || allows_data_loss(live)));
-    if is_dropped && is_irreversible { PruneAction::Defer } else { PruneAction::Delete }
+    let is_permitted = diff.assignment.spec.manifests.as_ref().is_some_and(|manifests| manifests.delete_deferred);
+    if is_dropped && is_irreversible && !is_permitted { PruneAction::Defer } else { PruneAction::Delete }
 }
 
 /// Returns true if the object moves to another rollout.
@@ -174,7 +175,8 @@ fn is_retirement(diff: &ManifestDiff<'_>) -> bool {
 /// deleted, so its Service and pods must stay too. A Service that no Ingress needs keeps only its address, and loses its pods with its wave.
 fn defer_needed_objects(prunes: &mut [Prune], live_objects: &LiveObjects) {
     let deferred = prunes.iter().filter(|prune| prune.action == PruneAction::Defer);
-    let mut holders: Vec<ObjectRef> = deferred.map(|prune| prune.object.clone()).filter(|one| !is_service(one)).collect();
+    let mut holders: Vec<ObjectRef> =
+        deferred.map(|prune| prune.object.clone()).filter(|one| !is_service(one)).collect();
     let mut seen: BTreeSet<ObjectRef> = holders.iter().cloned().collect();
     while let Some(holder) = holders.pop() {
         let Some(content) = live_objects.value(&holder) else { continue };

@@ -85,13 +85,21 @@ impl Dropped {
 
     fn with_diff<T>(&self, read: impl FnOnce(&ManifestDiff<'_>) -> T) -> T {
         let Self { assignment, desired, state, live_objects, .. } = self;
-        read(&ManifestDiff { assignment, desired, state, live_objects, predicted: &BTreeMap::new(), manager: OWN_MANAGER })
+        read(&ManifestDiff {
+            assignment,
+            desired,
+            state,
+            live_objects,
+            predicted: &BTreeMap::new(),
+            manager: OWN_MANAGER,
+        })
     }
 
     /// Returns the actions in the order of the objects.
     fn actions(&self) -> Vec<PruneAction> {
         let prunes = self.with_diff(|diff| plan_prunes(diff, &self.in_use, &self.wanted));
-        let action_of = |object: &ObjectRef| prunes.iter().find(|prune| prune.object == *object).unwrap().action.clone();
+        let action_of =
+            |object: &ObjectRef| prunes.iter().find(|prune| prune.object == *object).unwrap().action.clone();
         self.desired.to_prune.iter().map(action_of).collect()
     }
 }
@@ -147,6 +155,8 @@ fn rule_20_what_a_rollback_cannot_recreate_waits_for_the_permission_of_the_hub()
     ] {
         let mut dropped = Dropped::new(std::slice::from_ref(&value));
         assert_eq!(dropped.actions(), [expected], "{value}");
+        dropped.assignment.spec.manifests.as_mut().unwrap().delete_deferred = true;
+        assert_eq!(dropped.actions(), [PruneAction::Delete], "{value}");
     }
 }
 

@@ -209,6 +209,10 @@ pub struct AssignedManifests {
     /// Whether a Rollback stops a hook that is still running, because a user has aborted the run. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stop_hooks: bool,
+    /// Whether the agent may delete the dropped objects that a rollback could not recreate, such as a Service with its
+    /// address. The hub sets this in waves, after the revision has succeeded. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub delete_deferred: bool,
     /// The time at which a user last retried this assignment, in Unix milliseconds. A failed hook runs again when the
     /// value changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]

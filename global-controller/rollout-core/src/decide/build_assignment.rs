@@ -107,7 +107,8 @@ fn record_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observed: 
             previous.revision.clone_from(&outgoing);
         }
         record.forget_previous();
-        record.restore_point = Some(RestorePoint::new(previous, UpdateStatus::Maybe));
+        let was_installed = run.payload.manifests().is_some() && (observed.serving || !observed.workloads.is_empty());
+        record.restore_point = Some(RestorePoint { was_installed, ..RestorePoint::new(previous, UpdateStatus::Maybe) });
     }
     if !is_confirmation {
         // If the update from v2 to v3 is assigned again, the member may still have v2.
@@ -186,6 +187,7 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
         record.phase = MemberPhase::Applying { since };
         record.assigned_at = Some(since);
         record.canary_since = None;
+        record.deletes_deferred = false;
         record.untested_content = content;
         // A member that is assigned the revision again before its verdict already runs it, and still needs that verdict.
         record.catch_up = if needs_own_verdict {
@@ -258,13 +260,34 @@ pub(super) fn promote(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
     // A step without `pods` ends the canary, and updates all pods.
     let limit = record.pod_canary.take().zip(run.step_pods()).map(|(canary, pods)| PodLimit { pods, ..canary.limit });
     record.pod_canary = limit.clone().map(PodCanary::new).map(Box::new);
-    record.phase = MemberPhase::Applying { since: inputs.now };
     record.canary_since = record.canary_since.or(record.assigned_at);
-    record.assigned_at = Some(inputs.now);
+    extend_update(draft, run, name, RolloutAssignmentSpec { pod_limit: limit.map(Box::new), ..current.clone() });
+}
+
+/// Lets a member delete the objects that its agent has deferred. That is judged like a catch-up (rule 97).
+pub(super) fn permit_deletions(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
+    let inputs = draft.inputs;
+    let Some((current, record)) = inputs.assignments.get(name).zip(draft.record_mut(name)) else { return };
+    record.catch_up = run.gate_of(inputs.stage_of(run, name, Some(record))).map(|_| CatchUp::Measuring);
+    record.canary_since = None;
+    record.deletes_deferred = true;
+    let mut spec = current.clone();
+    if let Some(manifests) = &mut spec.manifests {
+        manifests.delete_deferred = true;
+    }
+    extend_update(draft, run, name, spec);
+}
+
+/// Assigns `spec`, which goes further than the member's current `Apply`, with a new deadline.
+fn extend_update(draft: &mut Draft<'_>, run: &Run, name: &MemberName, mut spec: RolloutAssignmentSpec) {
+    let now = draft.inputs.now;
+    let Some(record) = draft.record_mut(name) else { return };
+    record.phase = MemberPhase::Applying { since: now };
+    record.assigned_at = Some(now);
     record.policy = run.apply_policy(record);
     record.outage = Outage::None;
     record.is_deadline_suspended = false;
-    let mut spec = RolloutAssignmentSpec { fence: Fence::default(), pod_limit: limit.map(Box::new), ..current.clone() };
+    spec.fence = Fence::default();
     record.policy.write_to(&mut spec);
     push_assignment(draft, spec);
 }

@@ -55,6 +55,9 @@ pub struct MemberRecord {
     /// Set if no pause or soak of this run follows the member's update, until the member has passed the gate by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub catch_up: Option<CatchUp>,
+    /// Whether the member's assignment permits the deletions that its agent has deferred (rule 97).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deletes_deferred: bool,
     /// The policy of the member's assignment.
     #[serde(default)]
     pub policy: AssignmentPolicy,
@@ -275,10 +278,11 @@ impl MemberRecord {
         self.updated() != UpdateStatus::No && self.content.converged_at().is_none()
     }
 
-    /// Returns whether an assignment is that of a pod canary that has just been promoted. Its report no longer counts.
+    /// Returns whether an assignment has just been replaced by a promotion, or by the permission to delete. Its report no longer counts.
     pub(crate) fn has_other_pod_limit(&self, assignment: &RolloutAssignmentSpec) -> bool {
-        self.phase.is_assigned()
-            && assignment.pod_limit.as_deref() != self.pod_canary.as_ref().map(|canary| &canary.limit)
+        let has_other_limit = assignment.pod_limit.as_deref() != self.pod_canary.as_ref().map(|canary| &canary.limit);
+        let lacks_permission = assignment.manifests.as_ref().is_some_and(|manifests| !manifests.delete_deferred);
+        self.phase.is_assigned() && (has_other_limit || (self.deletes_deferred && lacks_permission))
     }
 
     /// Returns whether the member has failed its success rate, and has not finished or even begun its rollback (rule 92).
@@ -369,6 +373,7 @@ impl MemberRecord {
         self.stage = None;
         self.attempt = Attempt::First;
         self.catch_up = None;
+        self.deletes_deferred = false;
         self.untested_content = None;
         self.ready_since = None;
         self.stability = Stability::default();

@@ -2,6 +2,7 @@
 
 use crds::ReportOutcome;
 
+use super::cleanup::{Cleanup, assess_cleanup};
 use super::pod_canary::find_canary_obstacle;
 use super::reports::current_report;
 use crate::common::{MemberName, RunId, TimeDelta, Timestamp, format};
@@ -95,6 +96,8 @@ pub(crate) struct Progress {
     pub is_delayed: bool,
     /// The state of the member's catch-up. A member that is unreachable or cordoned is not being measured.
     pub catch_up: Option<CatchUp>,
+    /// The state of the member's deferred deletions (rule 97).
+    pub cleanup: Option<Cleanup>,
 }
 
 /// Returns a member's progress, and the time at which it changes without new input. Returns `None` if no run is responsible.
@@ -136,18 +139,22 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
     let needs_no_pass = (inputs.is_cordoned(name) && !serves_retry)
         || (inputs.is_unreachable(name) && !is_suspect)
         || member.has_failed_in(run);
+    let stage = inputs.stage_of(run, name, record);
+    let (cleanup, cleanup_due) = assess_cleanup(member, run, stage, category);
     let progress = Progress {
         run: run.id,
-        stage: inputs.stage_of(run, name, record),
+        stage,
         category,
         is_assigned: phase.is_assigned(),
         is_updating: phase.is_updating() && !inputs.is_unreachable(name) && !is_idle && category != Category::Ready,
         needs_observe: is_advancing && category != Category::Paused && needs_observe(member, run, phase),
         is_delayed: is_delayed && !needs_no_pass,
         catch_up: find_catch_up(member, run),
+        cleanup,
     };
     let catch_up_end = record.and_then(|record| run.catch_up_ends_at(progress.stage, record));
-    Some((progress, due.into_iter().chain(catch_up_end.filter(|at| *at > inputs.now)).min()))
+    let timers = [catch_up_end, cleanup_due].into_iter().flatten().filter(|at| *at > inputs.now);
+    Some((progress, timers.chain(due).min()))
 }
 
 /// Returns [`Progress::catch_up`].

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::category::{Category, Progress, assess_progress, next_observation};
+use super::cleanup::Cleanup;
 use super::rollback::{RollbackCategory, assess_rollback};
 use super::upkeep::{Upkeep, assess_upkeep};
 use crate::common::{MemberName, RunId, Timestamp};
@@ -24,6 +25,8 @@ pub(crate) enum Group {
     Delayed(RunId),
     /// The members whose catch-up with a run is in this state (rule 35).
     CatchUp(RunId, CatchUp),
+    /// The members whose deferred deletions for a run are in this state (rule 97).
+    Cleanup(RunId, Cleanup),
     /// The members with this progress away from a rejected revision.
     Rollback(RollbackCategory),
     /// The members whose assignment is out of date in this way.
@@ -69,6 +72,9 @@ pub(crate) struct StageCounts {
     pub failed: usize,
     pub delayed: usize,
     pub blocked_by_policy: usize,
+    pub cleanup_due: usize,
+    pub cleanup_started: usize,
+    pub cleanup_done: usize,
 }
 
 impl StageCounts {
@@ -84,6 +90,9 @@ impl StageCounts {
             (&mut self.failed, matches!(category, Category::RollingBack | Category::RollbackEnded)),
             (&mut self.delayed, progress.is_delayed),
             (&mut self.blocked_by_policy, matches!(category, Category::WindowClosed | Category::PolicyHeld)),
+            (&mut self.cleanup_due, progress.cleanup == Some(Cleanup::Due)),
+            (&mut self.cleanup_started, progress.cleanup == Some(Cleanup::Started)),
+            (&mut self.cleanup_done, progress.cleanup == Some(Cleanup::Done)),
         ] {
             *counter = counter.saturating_add_signed(sign * isize::from(applies));
         }
@@ -109,7 +118,9 @@ impl Entry {
         let unobserved = self.progress.filter(|progress| progress.needs_observe).map(|one| Group::Unobserved(one.run));
         let delayed = self.progress.filter(|progress| progress.is_delayed).map(|one| Group::Delayed(one.run));
         let catch_up = self.progress.and_then(|one| Some(Group::CatchUp(one.run, one.catch_up?)));
-        [progress, unobserved, delayed, catch_up, self.rollback.map(Group::Rollback), self.upkeep.map(Group::Upkeep)]
+        let cleanup = self.progress.and_then(|one| Some(Group::Cleanup(one.run, one.cleanup?)));
+        let rollback = self.rollback.map(Group::Rollback);
+        [progress, unobserved, delayed, catch_up, cleanup, rollback, self.upkeep.map(Group::Upkeep)]
             .into_iter()
             .flatten()
     }

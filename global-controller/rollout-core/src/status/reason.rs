@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::analysis::window::window_failure;
 use crate::common::{MemberName, ShortList, format};
+use crate::holds::cleanup::check_cleanup;
 use crate::holds::members::{
     check_catch_up_analysis, check_claims, check_deadlines, check_obstacles, check_policies, check_updates, no_members,
 };
@@ -120,7 +121,7 @@ fn check_caught_up(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn
         return analysis;
     }
     if pending.is_empty() && !run.is_catch_up_held() {
-        return check_selection(view, rollout).and(analysis);
+        return check_selection(view, rollout).and_then(|()| check_cleanup(view.rollout)).and(analysis);
     }
     let (cordoned, deferred): (Vec<_>, Vec<_>) =
         pending.into_iter().partition(|name| inputs.is_blocked_by_cordon(name, state.phase_in(run, name)));

@@ -206,6 +206,15 @@ impl WaitingOn {
                 };
                 format!("Catch-up on {} {state}: {text}.", members.format_clusters())
             }
+            Self::Cleanup { members, remaining } => {
+                let left =
+                    format!("Dropped objects are deleted in waves, and remain on {}", format::clusters(*remaining));
+                if members.is_empty() {
+                    format!("{left}.")
+                } else {
+                    format!("{left}. The next wave starts once {} can do without them.", members.format_clusters())
+                }
+            }
             Self::Cordoned { members } => format!(
                 "Step blocked by a cordon on {}: no other cluster can be updated in this step.",
                 members.format_clusters()

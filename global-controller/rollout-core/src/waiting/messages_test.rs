@@ -177,6 +177,7 @@ examples! {
     MemberDisrupted { members: failing(), until: Some(NOW), auto_rollback: true };
     MemberUnreachable { members: names(), allowed: 10 };
     CatchUpHeld { failures: 200, allowed: 10, members: names(), pending: 20, is_latest_run: false, cause: EVIDENCE.into() };
+    Cleanup { members: names(), remaining: 200 };
     Cordoned { members: names() };
     ClusterMismatch { members: names(), text: REPORT.into() };
     Policy { members: names(), block, description: "Holidays".into(), opening: Opening::At(NOW) } for block in blocks();

@@ -264,6 +264,7 @@ impl Steps<'_> {
             | WaitingOn::Soak { .. }
             | WaitingOn::Gate { verdict: None | Some(Verdict::Pass), .. }
             | WaitingOn::CatchUpAnalysis { verdict: None, .. }
+            | WaitingOn::Cleanup { .. }
             | WaitingOn::Decision => self,
         }
     }

@@ -27,6 +27,7 @@ mod catch_up_gate;
 mod change_authors;
 mod checks;
 mod claims;
+mod cleanup;
 mod combinations;
 mod concurrency;
 mod continuous;

@@ -59,6 +59,8 @@ pub struct Agent {
     pub recent_crash: Option<i32>,
     /// The namespaces that Argo CD or Flux deploys to.
     pub target_namespaces: Vec<String>,
+    /// Whether the member has an object that the revision drops, and that the agent deletes only with permission.
+    pub has_dropped_service: bool,
     /// Whether every payload applied to this member stays unhealthy.
     pub never_healthy: bool,
     /// Whether someone has undone the update, until the next assignment of another intent.
@@ -97,6 +99,7 @@ impl Default for Agent {
             pod_state: None,
             recent_crash: None,
             target_namespaces: Vec::new(),
+            has_dropped_service: false,
             never_healthy: false,
             is_undone: false,
             cause: None,
@@ -183,6 +186,7 @@ impl Simulation {
             agent.left_behind = Some((agent.live_images.clone(), agent.objects.clone()));
             agent.healthy = !matches!(outcome, ReportOutcome::Progressing | ReportOutcome::UpdateBlocked);
         }
+        agent.has_dropped_service &= !spec.manifests.as_ref().is_some_and(|manifests| manifests.delete_deferred);
         if outcome == ReportOutcome::Withdrawn {
             agent.held.take_if(|held| spec.previous.is_some() || !held.is_orphaned);
         }
@@ -555,6 +559,7 @@ impl Agent {
             recent_crash: self
                 .recent_crash
                 .map(|count| Box::new(crds::RecentCrash { count, message: "exit code 2".to_owned() })),
+            has_deferred_deletions: self.has_dropped_service && spec.intent == Intent::Apply,
             target_namespaces: self.target_namespaces.clone(),
             snapshot: spec.manifests.is_some().then(|| snapshot_name(&self.objects)),
             matches_payload: spec.manifests.as_ref().is_some_and(|manifests| manifests.hash == self.objects),
