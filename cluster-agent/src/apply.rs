@@ -40,6 +40,8 @@ use self::diff::ManifestDiff;
 use self::drift_events::DriftEvents;
 use self::dry_run::DryRunResults;
 use self::errors::{Error, Rejection, SyncError};
+use self::manifests::hooks::running::SparedHook;
+use self::plan::selectors::Transition;
 use self::policy::Policy;
 use self::snapshot::ConfigRestarts;
 use self::snapshot::config_map::{self, StateStore, StoredState};
@@ -198,6 +200,10 @@ struct SyncContext<'a> {
     dry_runs: DryRunResults,
     /// The restarts of the desired state. They are stored when its change begins.
     config: ConfigRestarts,
+    /// The parts of the change that wait for pods.
+    transition: Transition,
+    /// The running hook for which a rollback leaves objects.
+    spared_hook: Option<SparedHook>,
     /// True if this sync has seen a hook succeed, which is progress.
     has_finished_hook: bool,
     /// The failed pod of the hook that this sync checked last.

@@ -3,7 +3,8 @@
 //! This module does the I/O. The decisions are made by the state machine and the plan.
 
 mod config_restarts;
-mod hooks;
+mod held;
+pub(super) mod hooks;
 mod inherit;
 mod leftovers;
 pub(crate) mod permissions;
@@ -23,6 +24,7 @@ pub use self::read::RolloutObjects;
 use super::desired::fields;
 use super::dry_run::DryRunResults;
 use super::errors::{self, Error, Rejection, SyncError};
+use super::plan::selectors::Transition;
 use super::plan::{self, Surroundings};
 use super::snapshot::ConfigRestarts;
 use super::state_machine::{self, Assessment, LiveState as _, NextStep};
@@ -59,6 +61,7 @@ impl Applier {
         if let Some(error) = ctx.take_blocking_error() {
             return Err(error);
         }
+        ctx.hold_objects();
         let result = match self.dry_run_all(&ctx).await {
             Ok(dry_runs) => {
                 ctx.dry_runs = dry_runs;
@@ -146,6 +149,8 @@ impl Applier {
             unreadable_objects: unreadable,
             dry_runs: DryRunResults::default(),
             config: ConfigRestarts::default(),
+            transition: Transition::default(),
+            spared_hook: None,
             has_finished_hook: false,
             hook_evidence: None,
             rollback_checked: None,
@@ -179,12 +184,17 @@ impl Applier {
                 None,
             ));
         }
+        Box::pin(self.reject_cut_offs(ctx)).await?;
         // Nothing has been changed yet, so no deadline applies.
         if assignment.spec.intent == Intent::Observe
             && let Some(rejection) = ctx.dry_runs.blocking_rejection()
         {
             return Err(SyncError::Rejected(rejection));
         }
+        if let Some(waiting) = Box::pin(self.settle_running_hook(ctx)).await? {
+            return Ok((waiting, None));
+        }
+        Box::pin(self.save_held(ctx)).await?;
         if Box::pin(self.sync_canaries(ctx)).await? {
             self.restart_hook_wait(ctx).await?;
         }
@@ -208,6 +218,9 @@ impl Applier {
         match (next, ctx.take_blocking_error()) {
             (_, Some(error)) => Err(error.into()),
             (NextStep::Report(mut assessment), None) => {
+                if ctx.await_held(&mut assessment) {
+                    return Ok((assessment, Some(Instant::now() + POLL_INTERVAL)));
+                }
                 self.add_pod_state(ctx, &mut assessment).await;
                 Box::pin(self.report_exposed_pods(ctx, &mut assessment)).await?;
                 let assessment = Box::pin(self.run_post_hooks(ctx, assessment)).await?;

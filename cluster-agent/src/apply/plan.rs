@@ -3,9 +3,12 @@
 //! A plan is a function of the assignment, the stored state, the live objects and the dry runs. The
 //! [`Applier`](super::Applier) carries it out, and [`record`] says how each result changes the stored state.
 
+pub mod held;
+pub mod hooks;
 pub(super) mod needs;
 pub mod prune;
 pub mod record;
+pub mod selectors;
 
 use crds::deletion::allows_replacement;
 use crds::{ObjectRef, ROLLOUT_LABEL};

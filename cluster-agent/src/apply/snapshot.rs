@@ -54,6 +54,12 @@ pub struct ManifestState {
     /// The hooks of the last revision that was started. They are not in the inventory, and never pruned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hooks: Vec<ObjectRef>,
+    /// The Job or Pod that was last started as a hook, until it has succeeded. It is stored before its creation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_hook: Option<hooks::LastHook>,
+    /// The objects whose last change waits for pods or for a hook. That change is no drift repair.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub held: Vec<ObjectRef>,
     /// The objects that Helm would not delete from the releases as they were before the most recently started change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kept_by_helm: Vec<ObjectRef>,
@@ -325,7 +331,13 @@ impl ManifestState {
     /// Returns all objects in the inventory and the snapshot, and the hooks, possibly with duplicates.
     pub fn objects(&self) -> impl Iterator<Item = ObjectRef> {
         let saved = self.snapshot.iter().flat_map(|snapshot| &snapshot.objects).map(|saved| &saved.object);
-        self.inventory.iter().map(|entry| &entry.object).chain(saved).chain(&self.hooks).cloned()
+        let hooks = self.hooks.iter().chain(self.last_hook.as_ref().map(|last| &last.object));
+        self.inventory.iter().map(|entry| &entry.object).chain(saved).chain(hooks).cloned()
+    }
+
+    /// Returns true if the last change to an object has been waiting for pods or for a hook.
+    pub fn is_held(&self, object: &ObjectRef) -> bool {
+        self.held.iter().any(|other| other.is_same(object))
     }
 
     /// Updates inventory entries for objects that were created or recreated but not recorded because of a crash.

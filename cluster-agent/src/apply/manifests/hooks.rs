@@ -9,15 +9,16 @@
 mod plan;
 mod requests;
 pub(super) mod rollback;
+pub(in crate::apply) mod running;
 
 use std::time::Instant;
 
-use crds::{HookDeletePolicy, HookEvent, Intent, OnDrift, ReportOutcome, WorkloadObservation};
+use crds::{HookDeletePolicy, HookEvent, Intent, ObjectRef, OnDrift, ReportOutcome, WorkloadObservation};
 
 use self::requests::HookState;
-use crate::apply::desired::{DesiredHook, order};
+use crate::apply::desired::{DesiredHook, order, runs_to_completion};
 use crate::apply::errors::{Error, SyncError};
-use crate::apply::snapshot::hooks::HookProgress;
+use crate::apply::snapshot::hooks::{HookProgress, LastHook};
 use crate::apply::state_machine::{self, Assessment, LiveState as _, NextStep};
 use crate::apply::{Applier, SyncContext};
 use crate::common::clock::now;
@@ -197,10 +198,15 @@ impl Applier {
             let object = &hook.target.object;
             let event = progress.event;
             let state = match progress.started.get(progress.succeeded) {
-                Some(started) => self.check_hook(ctx, hook, started).await,
+                Some(started) => {
+                    // A user may have changed the deadline since the hook started.
+                    self.record_hook(ctx, ObjectRef { name: started.name.clone(), ..object.clone() }).await?;
+                    self.check_hook(ctx, hook, started).await
+                }
                 None => self.start_hook(ctx, hook, &progress.token).await,
             };
             match state.map_err(|error| SyncError::classify(object, error))? {
+                HookState::Unrecorded(object) => self.record_hook(ctx, object).await?,
                 HookState::Started(started) => {
                     // The stored state is untrusted. With a higher count, this loop would start the hook repeatedly.
                     progress.succeeded = progress.started.len();
@@ -209,6 +215,7 @@ impl Applier {
                 HookState::Succeeded => {
                     progress.succeeded += 1;
                     ctx.has_finished_hook = true;
+                    ctx.stored.state.last_hook = None;
                 }
                 HookState::Waiting(detail) => return Ok(Some(format!("waiting for {event} hook {object}: {detail}"))),
                 HookState::Failed(detail) => {
@@ -217,6 +224,18 @@ impl Applier {
             }
         }
         Ok(None)
+    }
+
+    /// Stores the Job or Pod that is running or about to, so that the next change finds it under any name.
+    async fn record_hook(&self, ctx: &mut SyncContext<'_>, object: ObjectRef) -> Result<(), SyncError> {
+        let hook = LastHook { object, deadline_seconds: ctx.assignment.spec.deadline_seconds };
+        if !runs_to_completion(&hook.object) || ctx.stored.state.last_hook.as_ref() == Some(&hook) {
+            return Ok(());
+        }
+        ctx.stored.state.last_hook = Some(hook);
+        self.check_fence(ctx.assignment).await?;
+        self.check_lease()?;
+        self.save_state(ctx).await
     }
 
     async fn begin_event(&self, ctx: &mut SyncContext<'_>, event: HookEvent) -> Result<(), SyncError> {

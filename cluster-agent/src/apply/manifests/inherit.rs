@@ -56,6 +56,7 @@ impl SyncContext<'_> {
         // A revision that changes only hooks differs from the one that this rollout applied before.
         let has_new_hooks = self.has_pending_hooks() && !self.stored.state.inventory.is_empty();
         observed.matches_payload = !has_new_hooks
+            && self.transition.finals.is_empty()
             && self.desired.to_prune.is_empty()
             && targets.all(|(target, saved)| self.has_desired_values(target, saved));
     }

@@ -101,6 +101,8 @@ mod tests {
             live_objects,
             unreadable_objects: unreadable,
             dry_runs: DryRunResults::default(),
+            transition: crate::apply::plan::selectors::Transition::default(),
+            spared_hook: None,
             has_finished_hook: false,
             hook_evidence: None,
             rollback_checked: None,

@@ -161,7 +161,8 @@ impl Applier {
         let pending = if continue_on_error { Vec::new() } else { ctx.dry_runs.pending.clone() };
         let is_recreation =
             ctx.live_objects.0.iter().any(|(_, live)| live.iter().any(|live| live.recreation.is_some()));
-        let is_repair = ctx.assignment.applied_hash() == Some(&ctx.desired.hash) && !is_recreation;
+        let is_applied = ctx.assignment.applied_hash() == Some(&ctx.desired.hash);
+        let is_repair = is_applied && !is_recreation && !ctx.diff().has_only_held_changes();
         let mut written = Vec::new();
         let mut fatal = Ok(());
         let mut has_stale_config = false;

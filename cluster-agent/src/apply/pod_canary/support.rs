@@ -138,7 +138,11 @@ impl SyncContext<'_> {
     fn build_update(&self) -> Update {
         let mut update = Update::default();
         for target in self.desired.objects.iter().filter(|target| Update::involves(&target.object)) {
-            let (old, next) = self.predict(target).unwrap_or_else(|| (Value::Null, target.manifest.unpack()));
+            let (old, mut next) = self.predict(target).unwrap_or_else(|| (Value::Null, target.manifest.unpack()));
+            // A Service that waits for other pods still moves all its requests at once.
+            if let Some(last) = self.transition.finals.iter().find(|last| last.object == target.object) {
+                next = last.next_content(&old);
+            }
             update.add(&target.object, &old, &next);
         }
         for object in self.desired.to_prune.iter().filter(|object| Update::involves(object)) {

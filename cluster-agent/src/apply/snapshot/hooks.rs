@@ -1,6 +1,6 @@
 //! The stored progress of a change's hooks. No I/O.
 
-use crds::{HookEvent, RolloutAssignmentSpec};
+use crds::{HookEvent, ObjectRef, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
 /// The progress of the hooks of one event. The first event records whether the change is an installation or an upgrade.
@@ -30,6 +30,16 @@ pub struct StartedHook {
     pub name: String,
     /// The object's `metadata.uid`.
     pub uid: String,
+}
+
+/// A Job or Pod that may still be running. Unlike [`HookProgress`], this record outlives its change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LastHook {
+    /// The object, whose name differs from the manifest's if that name was taken.
+    pub object: ObjectRef,
+    /// How long the hook may run after its creation.
+    pub deadline_seconds: i64,
 }
 
 /// The failure of a hook. It is final until the next run or a retry.

@@ -71,7 +71,9 @@ async fn target_port_holds(playground: &Playground) {
     };
     let case = install(playground, name, &objects("v1", 8080, json!(8080))).await;
     let obstacle = "Service shop/pods-moved would no longer forward port 80 to the old pods (targetPort 8080)";
-    assert_holds(playground, &case, &manifests(&objects("v2", 9090, json!(9090))), obstacle).await;
+    let mut renamed = objects("v2", 9090, json!(9090));
+    renamed[1]["spec"]["template"]["spec"]["containers"][0]["ports"][0]["name"] = json!("web");
+    assert_holds(playground, &case, &manifests(&renamed), obstacle).await;
     assert_eq!(case.run(&["get", "service", name, "-o=jsonpath={.spec.ports[0].targetPort}"]).await, "8080");
 
     // A named port reaches both versions.

@@ -1,22 +1,17 @@
 //! Decides which hooks run, in which order, and what happens to an object that already has a hook's name. No I/O.
 
 use crds::{HookDeletePolicy, HookEvent, ObjectRef, short_sha256};
-use field_ownership::{entry_string, managed_entries};
 use serde_json::Value;
 
 use crate::apply::desired::{DesiredHook, DesiredObjects, order, runs_to_completion};
 use crate::apply::diff::completed_jobs::is_job;
+use crate::apply::plan::hooks::{TOKEN_ANNOTATION, is_created_by_agent};
 use crate::apply::snapshot::hooks::HookProgress;
 use crate::cluster::objects::{self, is_terminating};
 use crate::health::live_objects::LiveObjects;
 
-/// The field manager that creates hook objects and does nothing else. A manifest cannot set managed fields, so it proves
-/// that the agent created an object. No rollout can have this name.
-pub(super) const CREATE_MANAGER: &str = "rollout.example.com:(hook)";
 /// The field manager that updates existing objects for hooks.
 pub(super) const UPDATE_MANAGER: &str = "rollout.example.com:(hook-update)";
-/// The annotation with the token of the event for which an object was created.
-const TOKEN_ANNOTATION: &str = "rollout.example.com/hook-run";
 pub(super) const TTL_POINTER: &str = "/spec/ttlSecondsAfterFinished";
 /// A Job's minimum TTL until its result is stored. It equals the longest progress deadline.
 const MIN_TTL_SECONDS: i64 = 86_400;
@@ -60,10 +55,6 @@ pub(super) fn handle_retained(object: &ObjectRef) -> Existing {
 /// Returns true if deletion policies apply to the object.
 pub(super) fn may_delete(object: &ObjectRef, live: &Value) -> bool {
     order::may_delete(object) && is_created_by_agent(live)
-}
-
-pub(super) fn is_created_by_agent(live: &Value) -> bool {
-    managed_entries(live).any(|entry| entry_string(entry, "manager") == CREATE_MANAGER)
 }
 
 /// Returns the name for a hook whose own name is taken. It has at most 63 characters, the limit for a Job.
@@ -129,6 +120,7 @@ mod tests {
 
     use super::*;
     use crate::apply::desired::DesiredObject;
+    use crate::apply::plan::hooks::CREATE_MANAGER;
     use crate::cluster::assignment::fixtures::assignment;
 
     fn hook(kind: &str, annotations: &str) -> DesiredHook {

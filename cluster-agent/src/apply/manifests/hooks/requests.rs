@@ -3,12 +3,13 @@
 use crds::{Hook, HookDeletePolicy, ObjectRef};
 use serde_json::Value;
 
-use super::plan::{self, CREATE_MANAGER, Existing, TTL_POINTER, UPDATE_MANAGER};
+use super::plan::{self, Existing, TTL_POINTER, UPDATE_MANAGER};
 use crate::apply::change_log::WritePurpose;
 use crate::apply::desired::{DesiredHook, DesiredObject, runs_to_completion};
 use crate::apply::diff::completed_jobs::is_job;
 use crate::apply::dry_run::staged;
 use crate::apply::errors::{Error, rejections};
+use crate::apply::plan::hooks::CREATE_MANAGER;
 use crate::apply::snapshot::hooks::StartedHook;
 use crate::apply::snapshot::uid;
 use crate::apply::{Applier, SyncContext};
@@ -19,6 +20,8 @@ use crate::health::readiness::{Readiness, string_at};
 
 /// The result of starting or checking a hook.
 pub(super) enum HookState {
+    /// The hook starts as this Job or Pod, once the stored state names it.
+    Unrecorded(ObjectRef),
     Started(StartedHook),
     Waiting(String),
     Succeeded,
@@ -73,6 +76,10 @@ impl Applier {
         let Some(mut slot) = self.find_slot(hook, Some(token)).await? else {
             return Ok(HookState::Waiting("its kind is not installed in this cluster".to_owned()));
         };
+        let is_recorded = ctx.stored.state.last_hook.as_ref().is_some_and(|last| last.object == slot.object);
+        if runs_to_completion(&slot.object) && !is_recorded {
+            return Ok(HookState::Unrecorded(slot.object));
+        }
         if let Some((live, _)) = slot.existing.take_if(|(_, action)| *action == Existing::Replace) {
             self.delete_unless_retained(ctx.assignment, &slot.object, &slot.kind, &live).await?;
             if objects::read(&self.client, &slot.object, &slot.kind).await?.is_some() {

@@ -3,8 +3,8 @@
 use crds::{Hook, HookDeletePolicy, Intent, ROLLOUT_LABEL};
 use field_ownership::FieldSet;
 
-use super::plan;
 use crate::apply::desired::{DesiredHook, runs_to_completion};
+use crate::apply::plan::hooks::is_created_by_agent;
 use crate::apply::snapshot::{InventoryEntry, ManifestState, SavedObject, uid};
 use crate::cluster::assignment::Assignment;
 use crate::health::live_objects::LiveObjects;
@@ -48,7 +48,7 @@ pub(in crate::apply) fn track_added_hooks(
         }
         let live = live.value.unpack();
         let is_own = live["metadata"]["labels"][ROLLOUT_LABEL] == assignment.spec.rollout.name;
-        if is_own && plan::is_created_by_agent(&live) {
+        if is_own && is_created_by_agent(&live) {
             state.upsert_entry(InventoryEntry {
                 object: object.clone(),
                 uid: Some(uid(&live)),
@@ -66,9 +66,10 @@ mod tests {
     use crds::Manifest;
     use serde_json::json;
 
-    use super::plan::{CREATE_MANAGER, UPDATE_MANAGER};
+    use super::super::plan::UPDATE_MANAGER;
     use super::*;
     use crate::apply::desired::{DesiredObject, desired_state};
+    use crate::apply::plan::hooks::CREATE_MANAGER;
     use crate::cluster::assignment::fixtures::accepted;
     use crate::testing::objects::{live, live_config_maps, managed_entry, manifest_assignment};
 
