@@ -39,6 +39,13 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct LeaseWatch(watch::Receiver<Option<Instant>>);
 
+impl From<watch::Receiver<Option<Instant>>> for LeaseWatch {
+    /// Wraps a channel with the time until which the Lease is held.
+    fn from(held_until: watch::Receiver<Option<Instant>>) -> Self {
+        Self(held_until)
+    }
+}
+
 impl LeaseWatch {
     /// Returns true if the Lease is currently held.
     pub fn is_held(&self) -> bool {
