@@ -389,13 +389,14 @@ fn needs_dry_run(assignment: &Assignment, is_rollback: bool) -> bool {
 }
 
 impl SyncContext<'_> {
-    /// Returns true if conflicts are forced: with `forceConflicts`, during a rollback, or when repairing drift in a
+    /// Returns true if conflicts are forced: with `forceConflicts`, during a rollback, after an undo, or when repairing drift in a
     /// previously applied manifest.
     pub(super) fn forces_conflicts(&self, target: &DesiredObject) -> bool {
         let entry = self.stored.state.entry(&target.object);
         self.is_forced()
             || self.desired.is_rollback
             || entry.is_some_and(|entry| entry.manifest_hash.as_ref() == Some(&target.manifest_hash))
+            || self.diff().has_undone_field(target)
     }
 
     /// Returns true once the agent has begun to apply the desired state.

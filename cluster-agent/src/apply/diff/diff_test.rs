@@ -389,3 +389,23 @@ fn rule_30_objects_of_an_earlier_revision_are_recognized() {
     };
     assert_eq!((recognize("1"), recognize("9")), (Some(manifest_assignment().spec.revision), None));
 }
+
+#[test]
+fn rule_22_next_revision_takes_back_only_the_fields_of_an_undo() {
+    let is_taken_back = |value: &str, manager: &str| {
+        let entries = vec![managed_entry(OWN_MANAGER, "Apply", 1, &[]), managed_entry(manager, "Update", 2, &["x"])];
+        let mut case = Case::applied(Some(live("a", "u1", json!({"x": value}), entries)));
+        let capture = |value: &str| {
+            let object = owned_config_map("a", "u1", json!({"x": value}));
+            let set = FieldSet::applied_by(OWN_MANAGER, &object).unwrap();
+            SavedObject::capture(&config_map_ref("a"), Some(&object), set)
+        };
+        case.state.snapshot =
+            Some(crate::apply::snapshot::Snapshot { id: "id".to_owned(), objects: vec![capture("0")] });
+        case.state.record_applied(capture("1"));
+        case.with_diff(|_, diff| diff.has_undone_field(&diff.desired.objects[0]))
+    };
+    assert!(is_taken_back("0", "kubectl-edit"));
+    assert!(!is_taken_back("9", "kubectl-edit"), "other drift");
+    assert!(!is_taken_back("0", "an-operator"), "a controller");
+}

@@ -1,6 +1,8 @@
 //! Recognizes objects that someone has returned to their snapshot (rule 22). No I/O.
 
-use field_ownership::{entry_fields, entry_string, managed_entries};
+use field_ownership::handover::{HELM, KUBECTL};
+use field_ownership::path::FieldPath;
+use field_ownership::{entry_fields, entry_string, managed_entries, owner_of};
 use serde_json::Value;
 
 use super::ManifestDiff;
@@ -40,12 +42,26 @@ impl ManifestDiff<'_> {
             let Some((set, expected)) = self.expected_fields(target) else { return false };
             let mut changed = set.changed_paths(&expected, &set.project(&live));
             changed.extend(self.list_restored_fields(target));
-            changed.retain(|path| path.starts_with(&["spec", "template"]));
-            managed_entries(&live)
-                .filter(|entry| is_rollout_undo(entry_string(entry, "manager"), entry_string(entry, "operation")))
-                .map(entry_fields)
-                .any(|owned| changed.iter().any(|path| owned.contains_path(path)))
+            changed.iter().any(|path| is_set_by_undo(&live, path))
         })
+    }
+
+    /// Returns true if a user has undone a field that the rollout last wrote to an object, and now owns that field.
+    ///
+    /// The next revision takes the field back. Otherwise, the fix after an undo would be rejected for a conflict.
+    pub fn has_undone_field(&self, target: &DesiredObject) -> bool {
+        let Some(applied) = self.state.find_last_applied(&target.object) else { return false };
+        let Some((fields, live)) = applied.fields.as_ref().zip(self.live_objects.value(&target.object)) else {
+            return false;
+        };
+        let is_as_saved = |path: &FieldPath| {
+            let saved = self.state.saved(&target.object).and_then(|saved| saved.fields.as_ref());
+            owner_of(&live, path, self.manager).is_some_and(|owner| owner.starts_with(KUBECTL) || owner == HELM)
+                && saved.is_some_and(|saved| path.find(&saved.unpack()) == path.find(&live))
+        };
+        let set = applied.set.unpack();
+        let changed = set.changed_paths(&fields.unpack(), &set.project(&live));
+        changed.iter().any(|path| is_set_by_undo(&live, path) || is_as_saved(path))
     }
 
     /// Returns true if the revision changes a part of an object, and that part is as in the snapshot.
@@ -70,4 +86,11 @@ impl ManifestDiff<'_> {
         let fields = saved.fields.as_ref()?.unpack();
         Some(saved.set.unpack().project(object).pointer(part) == Some(fields.pointer(part)?))
     }
+}
+
+/// Returns true if `kubectl rollout undo` has set this field of a pod template.
+fn is_set_by_undo(live: &Value, path: &FieldPath) -> bool {
+    let mut undos = managed_entries(live)
+        .filter(|entry| is_rollout_undo(entry_string(entry, "manager"), entry_string(entry, "operation")));
+    path.starts_with(&["spec", "template"]) && undos.any(|entry| entry_fields(entry).contains_path(path))
 }

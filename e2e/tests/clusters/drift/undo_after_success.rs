@@ -18,11 +18,11 @@ const MANIFESTS: &str = "undone-manifests";
 fn rule_22_undo_after_a_success_stays_until_a_retry_or_a_new_revision() {
     shared::TWO.run(async |playground| {
         let names = [IMAGES, MANIFESTS];
-        for name in names {
-            apply_objects(playground, EAST, &[workload("Deployment", name, "v1", json!({"replicas": 1}))]).await;
-            wait_for_tag(playground, name, "v1").await;
+        apply_objects(playground, EAST, &[workload("Deployment", IMAGES, "v1", json!({"replicas": 1}))]).await;
+        wait_for_tag(playground, IMAGES, "v1").await;
+        for (run, tag) in [(1, "v1"), (2, "v2")] {
+            tokio::join!(release(playground, IMAGES, tag, run), release(playground, MANIFESTS, tag, run));
         }
-        tokio::join!(release(playground, IMAGES, "v2", 1), release(playground, MANIFESTS, "v2", 1));
 
         controllers::stop_all(playground).await;
         for name in names {
@@ -50,10 +50,10 @@ async fn retry_and_fix(playground: &Playground, name: &str) {
     wait_for_tag(playground, name, "v2").await;
 
     // The ReplicaSet of v1 has had the revisions 1 and 3. It is older than the previous state of v3.
-    release(playground, name, "v3", 2).await;
+    release(playground, name, "v3", 3).await;
     undo(playground, name, "3", "v1").await;
     wait_for_reason(playground, name, "Drifted").await;
-    release(playground, name, "v4", 3).await;
+    release(playground, name, "v4", 4).await;
 }
 
 async fn release(playground: &Playground, name: &str, tag: &str, run: i64) {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::common::pods::{PodView, Pods, apply_objects, delete_workloads, workload};
 use crate::common::{
     EAST, apply, controllers, eventually, kubectl_on, rollout_of, shared, wait_for_phase, wait_for_reason,
-    wait_for_run, wait_until_applied,
+    wait_until_applied,
 };
 
 const REPLICAS: usize = 2;
@@ -85,7 +85,7 @@ async fn manifests_stay_pinned_through_a_revert(playground: &Playground) {
 
     let restored = app.pods.list_uids().await;
     app.release(&first, AT_ONCE).await;
-    wait_for_run(playground, app.name, 3, Phase::Succeeded).await;
+    wait_for_phase(playground, app.name, Phase::Succeeded).await;
     wait_until_applied(playground, &[EAST], app.name).await;
     app.assert_restored(&pinned).await;
     assert_eq!(app.pods.list_uids().await, restored, "the revert restarts no pod");

@@ -289,6 +289,11 @@ impl Steps<'_> {
         if let Some(reverted) = members.iter().find(|member| member.outcome == Some(ReportOutcome::ManagedByGitOps)) {
             self = self.advise(&format!("Cluster {} reports: {}", reverted.name, reverted.message));
         }
+        if members.iter().all(|member| member.outcome == Some(ReportOutcome::Undone)) && !members.is_empty() {
+            return self
+                .advise("If the revision is at fault, roll it back on all clusters or release a fix")
+                .run_action("To apply the revision again", Retry);
+        }
         self.run_action("To restore the accepted revision", Retry)
             .advise("Stop the named field manager from changing the workload, or the drift returns")
             .advise("To keep the change instead, release it through this rollout")
