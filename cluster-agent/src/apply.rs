@@ -159,7 +159,11 @@ impl Applier {
 
     /// Writes the stored state of the rollout.
     async fn save_state(&self, ctx: &mut SyncContext<'_>) -> Result<(), SyncError> {
-        match cluster::limits::hold_responses(self.state_store.write(&mut ctx.stored)).await {
+        self.save_stored(&mut ctx.stored).await
+    }
+
+    async fn save_stored(&self, stored: &mut StoredState) -> Result<(), SyncError> {
+        match cluster::limits::hold_responses(self.state_store.write(stored)).await {
             Ok(()) => Ok(()),
             Err(error @ config_map::Error::TooLarge) => {
                 Err(SyncError::Rejected(Rejection::Preflight(error.to_string())))

@@ -35,7 +35,7 @@ pub use api::runs::{
     CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, MetricUnit, RecordedEvent,
     RunDetails, RunList, RunRecord,
 };
-pub use common::api_level::{AGENT_API_LEVEL, FIRST_API_LEVEL};
+pub use common::api_level::{AGENT_API_LEVEL, FIRST_API_LEVEL, HANDOVER_API_LEVEL};
 pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};
 pub use common::names::*;
@@ -97,6 +97,7 @@ pub use v1alpha1::payload::health_check::HealthCheckExpr;
 pub use v1alpha1::payload::hook::{Hook, HookDeletePolicy, HookEvent};
 pub use v1alpha1::payload::image_list::is_same_image;
 pub use v1alpha1::payload::images::{IfMissing, WorkloadKind, WorkloadPayload, images_hash};
+pub use v1alpha1::payload::inline::InlineManifests;
 pub use v1alpha1::payload::manifest::{AssignedManifests, Manifest, Manifests};
 pub use v1alpha1::payload::overrides::{Override, PatchOp, PatchOperation, PatchTarget};
 pub use v1alpha1::payload::secret::SecretError;

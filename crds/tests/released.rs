@@ -23,6 +23,13 @@ const ACCEPTED_SINCE_FORMAT_1: [&str; 5] = [
     "metric.name in ['success-rate', 'mean-duration']",
     "has(self.templates) || has(self.successRate) || has(self.metrics) || has(self.alerts)",
 ];
+/// The validation rules that are newer than a release, and reject no object that it could store. The first two accept
+/// `manifests: []` in addition, and the third needs a status field that no release has written.
+const COMPATIBLE_RULES: [&str; 3] = [
+    "!has(oldSelf.manifests) || size(oldSelf.manifests) == 0 || has(self.artifact) || has(self.manifests)",
+    "!has(oldSelf.artifact) || has(self.artifact) || has(self.manifests)",
+    "!has(self.spec.workload) || !has(oldSelf.status) || !has(oldSelf.status.retiredScopes)",
+];
 
 /// Returns the directories with the CRDs of a release or of a stored format.
 fn list_earlier_crds() -> Vec<PathBuf> {
@@ -75,7 +82,8 @@ fn find_breaking_changes(path: &str, old: &Value, new: &Value, breaking_changes:
         report(format!("enum changed from {} to {}", old["enum"], new["enum"]));
     }
     let rule = |validation: &Value| validation["rule"].clone();
-    let rules: Vec<Value> = list(old, "x-kubernetes-validations").iter().map(rule).collect();
+    let mut rules: Vec<Value> = list(old, "x-kubernetes-validations").iter().map(rule).collect();
+    rules.extend(COMPATIBLE_RULES.map(Value::from));
     for added in list(new, "x-kubernetes-validations").iter().map(rule).filter(|rule| !rules.contains(rule)) {
         report(format!("new validation rule may reject stored objects: {added}"));
     }

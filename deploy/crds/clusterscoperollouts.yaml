@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+4862b26b
+    rollout.example.com/release: 0.1.0+f31d023e
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -898,7 +898,8 @@ spec:
                   allowed (see manifests in the agent chart's values). A Secret must be empty and of type Opaque or
                   kubernetes.io/tls; it is created if absent, and never changed or deleted. Each object needs apiVersion, kind,
                   metadata.name and, for namespaced kinds, metadata.namespace, and may appear only once. Changing the list starts
-                  a new run. Mutually exclusive with workload. 1 to 100 objects, at most 192 KiB as JSON and 8 MiB of memory
+                  a new run. An empty list deletes all objects, including adopted ones, after a user has confirmed that
+                  (reason DeletionUnconfirmed). Mutually exclusive with workload. At most 100 objects, at most 192 KiB as JSON and 8 MiB of memory
                   when parsed. Helm and Argo CD hooks without an install or upgrade event, such as delete, rollback and test
                   hooks, are never applied. The Accepted condition lists them. Install and upgrade hooks run in weight order, once
                   per cluster and run. A rollback or a drift repair runs no hook and undoes none.
@@ -2543,9 +2544,9 @@ spec:
               reason: FieldValueInvalid
               rule: '!has(self.workload) || !has(self.manifests) || size(self.manifests) == 0'
             - fieldPath: .manifests
-              message: manifests cannot be removed once set; delete the rollout instead
+              message: 'manifests cannot be removed once set; to delete the objects, set manifests: []; to keep them, delete the rollout'
               reason: FieldValueRequired
-              rule: '!has(oldSelf.manifests) || size(oldSelf.manifests) == 0 || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)'
+              rule: '!has(oldSelf.manifests) || size(oldSelf.manifests) == 0 || has(self.artifact) || has(self.manifests)'
             - fieldPath: .workload
               message: workload is required when an override sets images
               reason: FieldValueRequired
@@ -2563,9 +2564,9 @@ spec:
               reason: FieldValueInvalid
               rule: '!has(self.artifact) || (!has(self.workload) && (!has(self.manifests) || size(self.manifests) == 0))'
             - fieldPath: .artifact
-              message: artifact cannot be removed once set; delete the rollout instead
+              message: 'artifact cannot be removed once set; to delete the objects, set manifests: []; to keep them, delete the rollout'
               reason: FieldValueRequired
-              rule: '!has(oldSelf.artifact) || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)'
+              rule: '!has(oldSelf.artifact) || has(self.artifact) || has(self.manifests)'
             - fieldPath: .variants
               message: variants require manifests or artifact; to vary images, use overrides
               reason: FieldValueInvalid
@@ -2973,6 +2974,33 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
+              retiredScopes:
+                description: |-
+                  The scopes of the objects that the rollout had before its manifests were emptied. Changing the rollout and acting on it
+                  still require permission in them.
+                nullable: true
+                properties:
+                  kinds:
+                    description: |-
+                      The kinds of the rollout's cluster-scoped objects, in lowercase and qualified with their API group, for example
+                      storageclass.storage.k8s.io. No duplicates. At most 100.
+                    items:
+                      maxLength: 317
+                      minLength: 1
+                      type: string
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-type: set
+                  namespaces:
+                    description: The namespaces of the rollout's objects, without duplicates. At most 100.
+                    items:
+                      maxLength: 317
+                      minLength: 1
+                      type: string
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-type: set
+                type: object
               revision:
                 description: The revision (payload hash) of the current run.
                 maxLength: 64
@@ -3402,6 +3430,10 @@ spec:
           message: a rollout cannot depend on itself
           reason: FieldValueInvalid
           rule: '!has(self.spec.dependsOn) || self.spec.dependsOn.all(one, one.name != self.metadata.name)'
+        - fieldPath: .spec.workload
+          message: workload cannot be set on a rollout that had manifests; create another rollout
+          reason: FieldValueInvalid
+          rule: '!has(self.spec.workload) || !has(oldSelf.status) || !has(oldSelf.status.retiredScopes)'
     served: true
     storage: true
     subresources:

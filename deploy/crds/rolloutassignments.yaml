@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+2c7c0c57
+    rollout.example.com/release: 0.1.0+fd82fb5a
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -176,6 +176,9 @@ spec:
                       Whether the agent may delete the dropped objects that a rollback could not recreate, such as a Service with its
                       address. The hub sets this in waves, after the revision has succeeded. Defaults to false.
                     type: boolean
+                  empty:
+                    description: Whether the payload has no objects, so that the agent deletes those of earlier revisions. Defaults to false.
+                    type: boolean
                   fields:
                     description: Individual fields to set on an existing object, instead of applying objects.
                     nullable: true
@@ -246,6 +249,15 @@ spec:
                       Whether to take ownership of fields that another field manager owns. If false, a conflict prevents the apply,
                       and the outcome is Rejected with the field and manager in the message. Defaults to false.
                     type: boolean
+                  handOver:
+                    description: |-
+                      The objects that have moved to other rollouts, as KIND.GROUP/NAMESPACE/NAME. The agent hands them over unchanged, and
+                      neither applies, restores nor prunes them. They are not part of the hash. At most 2000.
+                    items:
+                      maxLength: 700
+                      type: string
+                    maxItems: 2000
+                    type: array
                   hash:
                     description: |-
                       The identifier of the content: a hash (32 hexadecimal digits) of the rollout's manifests and this cluster's
@@ -949,6 +961,9 @@ spec:
                     type: boolean
                   hasDeletedObjects:
                     description: Whether an object that the agent applied for an earlier revision has been deleted. Set only for Observe.
+                    type: boolean
+                  hasHandedOver:
+                    description: Whether the agent has handed over the objects in manifests.handOver, so that other rollouts may claim them.
                     type: boolean
                   healthy:
                     description: Whether the workload is healthy according to its own status.

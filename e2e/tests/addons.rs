@@ -267,7 +267,7 @@ async fn payload_objects(rollout: &str) -> Vec<Manifest> {
         let layer = registry.pull(&artifact.url, &artifact.digest).await.unwrap();
         spec.manifests = oci_artifact::unpack(&layer).unwrap().manifests().map(Result::unwrap).collect();
     }
-    spec.manifests.into_iter().filter(|manifest| manifest.hook().is_none()).collect()
+    spec.manifests.iter().filter(|manifest| manifest.hook().is_none()).cloned().collect()
 }
 
 /// Asserts that every member has the objects. Returns the live objects without their status, volatile metadata and

@@ -11,6 +11,7 @@ pub(crate) mod binding;
 pub(crate) mod bus;
 pub(crate) mod changes;
 mod claims;
+mod recipients;
 pub(crate) mod enrollment;
 pub(crate) mod hub;
 pub(crate) mod incidents;

@@ -70,7 +70,7 @@ impl Namespaces {
 /// Returns the namespaces that a rollout changes. One that changes none gets an entry that no flag can name, so that it never
 /// passes as part of a namespace.
 fn list_namespaces(rollout: &ClusterScopeRollout) -> BTreeSet<String> {
-    let Scopes { namespaces, kinds } = Scopes::from_spec(&rollout.spec);
+    let Scopes { namespaces, kinds } = Scopes::from_rollout(rollout);
     if !namespaces.is_empty() {
         return namespaces;
     }

@@ -327,13 +327,14 @@ pub fn desired_state(
         if let Some(fields) = manifests.and_then(|all| all.fields.as_ref()) {
             objects.push(fields::desired_patch(fields).map_err(Rejection::Invalid)?);
         }
-        // An empty desired state is never intended, and it would prune every object.
-        if objects.is_empty() {
+        // Unless the hub says that the payload is empty, its objects were lost, and must not be pruned.
+        if objects.is_empty() && !manifests.is_some_and(|all| all.empty) {
             return Err(Rejection::Invalid(MANIFESTS_LOST.to_owned()));
         }
         for target in &mut objects {
             pins::add_pins(assignment, target);
         }
+        objects.retain(|target| !assignment.hands_over(&target.object));
         let hash = spec.content_hash().unwrap_or_default();
         return Ok(build_desired_state(hash, objects, state, Source::Payload));
     }

@@ -2,6 +2,7 @@
 
 mod gitops;
 mod handover;
+mod moves;
 #[cfg(test)]
 mod restore_test;
 pub(super) mod takeover;

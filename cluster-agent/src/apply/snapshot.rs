@@ -8,8 +8,9 @@ pub mod config_map;
 mod encoding;
 pub mod hooks;
 mod inherit;
+mod moves;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AssignedRollout, ObjectRef, short_sha256};
 use field_ownership::{FieldSet, entry_string, managed_entries};
@@ -40,6 +41,9 @@ pub struct ManifestState {
     /// The objects in which the rollout owns fields, or is about to.
     #[serde(default)]
     pub inventory: Vec<InventoryEntry>,
+    /// The UIDs of the objects that another rollout has created and handed over. A later revision may prune them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub received: BTreeSet<String>,
     /// The objects of the inventory as they were last written. A snapshot uses these for objects that someone has deleted,
     /// and a field patch for an object that someone has re-created.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -237,7 +241,9 @@ impl ManifestState {
 
     /// Removes an object from the inventory.
     pub fn remove_entry(&mut self, object: &ObjectRef) {
-        self.inventory.retain(|entry| !entry.object.is_same(object));
+        for entry in self.inventory.extract_if(.., |entry| entry.object.is_same(object)) {
+            self.received.remove(&entry.uid.unwrap_or_default());
+        }
         self.last_applied.retain(|applied| !applied.object.is_same(object));
     }
 

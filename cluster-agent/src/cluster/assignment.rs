@@ -165,6 +165,11 @@ impl Assignment {
         patched.into_iter().chain(self.bundled.iter().map(|(object, _)| object.clone()))
     }
 
+    /// Returns true if the object has moved to another rollout (rule 7).
+    pub fn hands_over(&self, object: &ObjectRef) -> bool {
+        self.spec.manifests.as_ref().is_some_and(|manifests| manifests.hands_over(object))
+    }
+
     /// Returns the field patch, if the assignment is one.
     pub fn fields(&self) -> Option<&crds::AssignedFields> {
         self.spec.manifests.as_ref()?.fields.as_ref()

@@ -164,7 +164,8 @@ impl AssignmentCache {
             indexed.is_some_and(|(request, _)| BundleRequest::of(spec).as_ref() == Some(request))
         };
         let mut others = assignments.iter().map(|other| &other.spec).filter(|spec| !uids.contains(&&spec.rollout.uid));
-        others.any(|spec| is_bundled(spec) || references_object(spec, object))
+        let hands_over = |spec: &RolloutAssignmentSpec| spec.manifests.iter().any(|all| all.hands_over(object));
+        others.any(|spec| (is_bundled(spec) && !hands_over(spec)) || references_object(spec, object))
     }
 
     /// Records the objects of a bundle. `ids` is empty if the bundle is not stored yet.

@@ -308,7 +308,7 @@ impl Reconciler {
                 return Ok(requeue);
             }
             (Some(target), _) => Box::pin(self.applier.sync_images(assignment, target, live.workload)).await?,
-            (None, _) => Some(Box::pin(self.applier.sync_manifests(assignment, live.objects)).await?),
+            (None, _) => Some(Box::pin(self.applier.sync_with_moves(assignment, live.objects)).await?),
         };
         let Some(SyncResult { mut assessment, rollback_checked, requeue_at, error }) = result else {
             return Ok(Requeue::Backoff);

@@ -3,8 +3,11 @@
 /// The API level of the first release. An agent that has not reported a level is assumed to have this one.
 pub const FIRST_API_LEVEL: i32 = 1;
 
+/// The API level that added handovers between rollouts, and empty payloads.
+pub const HANDOVER_API_LEVEL: i32 = 2;
+
 /// The API level of agents in this release. An agent never receives an assignment above its level.
 ///
 /// Raise it once per release that adds something that published agents cannot read. Return the new level from
 /// [`crate::Payload::api_level`] and [`crate::RolloutAssignmentSpec::api_level`] where that feature is used.
-pub const AGENT_API_LEVEL: i32 = FIRST_API_LEVEL;
+pub const AGENT_API_LEVEL: i32 = HANDOVER_API_LEVEL;

@@ -25,7 +25,7 @@ pub struct BundleRequest {
 impl BundleRequest {
     /// Returns the request for an assignment, or `None` if the assignment needs no bundle.
     pub fn of(spec: &RolloutAssignmentSpec) -> Option<Self> {
-        let manifests = spec.manifests.as_ref().filter(|manifests| manifests.fields.is_none())?;
+        let manifests = spec.manifests.as_ref().filter(|manifests| manifests.fields.is_none() && !manifests.empty)?;
         matches!(spec.intent, Intent::Observe | Intent::Apply).then(|| Self {
             member: spec.member.clone(),
             rollout: spec.rollout.name.clone(),

@@ -244,7 +244,10 @@ impl RolloutAssignmentSpec {
 
     /// Returns the minimum [`crate::AGENT_API_LEVEL`] that an agent needs to read the assignment.
     pub fn api_level(&self) -> i32 {
-        crate::FIRST_API_LEVEL
+        match &self.manifests {
+            Some(manifests) if manifests.empty || !manifests.hand_over.is_empty() => crate::HANDOVER_API_LEVEL,
+            _ => crate::FIRST_API_LEVEL,
+        }
     }
 
     /// Returns the assigned images by container. The map is empty for an assignment of manifests.
@@ -549,6 +552,9 @@ pub struct WorkloadObservation {
     /// Set only with Observe.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub inherits_previous: bool,
+    /// Whether the agent has handed over the objects in manifests.handOver, so that other rollouts may claim them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_handed_over: bool,
     /// The latest revision, among those that the agent has applied, whose objects are live. Set only for manifests and
     /// fields, and only with Observe or if the objects differ from the assignment.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -70,6 +70,15 @@ impl ObjectRef {
         if self.is_cron_job() { "spec.jobTemplate.spec.template.spec" } else { "spec.template.spec" }
     }
 
+    /// Returns the object's identity without its API version, such as `Deployment.apps/shop/checkout` or `Namespace//shop`.
+    pub fn key(&self) -> String {
+        let Self { api_version: _, kind, namespace, name } = self;
+        match self.group() {
+            "" => format!("{kind}/{namespace}/{name}"),
+            group => format!("{kind}.{group}/{namespace}/{name}"),
+        }
+    }
+
     /// Returns true if both references identify the same object, ignoring the API version.
     pub fn is_same(&self, other: &Self) -> bool {
         let Self { api_version: _, kind, namespace, name } = self;

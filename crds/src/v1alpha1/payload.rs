@@ -7,6 +7,7 @@ pub(crate) mod health_check;
 pub(crate) mod hook;
 pub(crate) mod image_list;
 pub(crate) mod images;
+pub(crate) mod inline;
 pub(crate) mod manifest;
 pub(crate) mod overrides;
 mod portability;
@@ -163,7 +164,12 @@ impl Payload {
 
     /// Returns the minimum [`crate::AGENT_API_LEVEL`] that an agent needs to apply the payload.
     pub fn api_level(&self) -> i32 {
-        crate::FIRST_API_LEVEL
+        if self.is_empty() { crate::HANDOVER_API_LEVEL } else { crate::FIRST_API_LEVEL }
+    }
+
+    /// Returns true for `manifests: []`, which deletes the rollout's objects.
+    pub fn is_empty(&self) -> bool {
+        self.manifests().is_some_and(Manifests::is_empty)
     }
 }
 
@@ -292,7 +298,8 @@ pub struct FullPayload {
 impl FullPayload {
     /// Returns true if no manifests of the payload are missing.
     pub fn is_complete(&self) -> bool {
-        self.payload.manifests().is_none() || self.payload.artifact().is_some() || !self.manifests.is_empty()
+        let is_inline = self.payload.manifests().is_some() && self.payload.artifact().is_none();
+        !is_inline || self.payload.is_empty() || !self.manifests.is_empty()
     }
 }
 

@@ -123,6 +123,7 @@ reasons! {
         // Normal progress.
         Pause: Routine, Itself, Public, "Waiting for the step to end";
         Soak: Routine, Itself, Public, "Soak after the last step";
+        PruneDelay: Routine, Itself, Public, "Waiting before objects are deleted";
         StageBusy: Delay, Itself, Public, "Waiting for the stage to be free";
         WindowClosed: Delay, Itself, Public, "Waiting for a deployment window";
         Frozen: Delay, Itself, Public, "Updates frozen";
@@ -157,6 +158,8 @@ reasons! {
         TargetMissing: Hold, OtherObject, Public, "Target cluster not found";
         VariantMissing: Hold, OtherObject, Public, "Cluster matches no variant";
         Conflicted: Hold, OtherObject, Confidential, "Conflict with another rollout";
+        DeletionUnconfirmed: Hold, User, Public, "Deletion needs confirmation",
+            resume Run: "Deletes the objects that this revision drops, wave by wave. Objects with data are retained.";
         Quarantined: Hold, User, Public, "Revision quarantined";
         RetryRequired: Hold, User, Public, "Rolled back, but the cause may be elsewhere";
         StageEmpty: Hold, OtherObject, Public, "Stage has no clusters";

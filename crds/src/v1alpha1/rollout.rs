@@ -11,7 +11,7 @@ use super::duration::{deadline_schema, duration_schema, min_ready_schema};
 use super::payload::substitution::variables_schema;
 use super::payload::{Content, OnNewRevision, Payload};
 use crate::{
-    Analysis, Artifact, ClusterScopeRolloutStatus, ClusterSelector, HealthCheckExpr, IntOrPercent, Manifest, Manifests,
+    Analysis, Artifact, ClusterScopeRolloutStatus, ClusterSelector, HealthCheckExpr, InlineManifests, IntOrPercent, Manifests,
     Override, RevisionInfo, Seconds, Stage, Variant, Workload, short_sha256,
 };
 
@@ -29,6 +29,7 @@ use crate::{
     doc = "A ClusterScopeRollout delivers one change to a fleet of clusters in steps. It updates a few clusters first and continues only while they stay healthy.",
     validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must be at most 63 characters").reason(Reason::FieldValueInvalid),
     validation = Rule::new("!has(self.spec.dependsOn) || self.spec.dependsOn.all(one, one.name != self.metadata.name)").message("a rollout cannot depend on itself").reason(Reason::FieldValueInvalid).field_path(".spec.dependsOn"),
+    validation = Rule::new("!has(self.spec.workload) || !has(oldSelf.status) || !has(oldSelf.status.retiredScopes)").message("workload cannot be set on a rollout that had manifests; create another rollout").reason(Reason::FieldValueInvalid).field_path(".spec.workload"),
     printcolumn(name = "Version", type_ = "string", json_path = ".status.versionSummary", description = "Version of the latest run or, after a rollback, the running version"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", description = "Current phase of the rollout"),
     printcolumn(name = "Stage", type_ = "string", json_path = ".status.stage", description = "Name of the current stage"),
@@ -45,12 +46,12 @@ use crate::{
 #[x_kube(validation = Rule::new("(has(self.targetClusters) && size(self.targetClusters) > 0) || has(self.clusterSelector) || (has(self.rolloutStrategy) && has(self.rolloutStrategy.stages))").message("at least one of targetClusters or clusterSelector is required, unless rolloutStrategy has stages").reason(Reason::FieldValueRequired).field_path(".targetClusters"))]
 #[x_kube(validation = Rule::new("!has(oldSelf.workload) || has(self.workload)").message("workload cannot be removed once set; delete the rollout instead").reason(Reason::FieldValueRequired).field_path(".workload"))]
 #[x_kube(validation = Rule::new("!has(self.workload) || !has(self.manifests) || size(self.manifests) == 0").message("workload and manifests are mutually exclusive").reason(Reason::FieldValueInvalid).field_path(".manifests"))]
-#[x_kube(validation = Rule::new("!has(oldSelf.manifests) || size(oldSelf.manifests) == 0 || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)").message("manifests cannot be removed once set; delete the rollout instead").reason(Reason::FieldValueRequired).field_path(".manifests"))]
+#[x_kube(validation = Rule::new("!has(oldSelf.manifests) || size(oldSelf.manifests) == 0 || has(self.artifact) || has(self.manifests)").message("manifests cannot be removed once set; to delete the objects, set manifests: []; to keep them, delete the rollout").reason(Reason::FieldValueRequired).field_path(".manifests"))]
 #[x_kube(validation = Rule::new("!has(self.overrides) || self.overrides.all(one, !has(one.images)) || has(self.workload)").message("workload is required when an override sets images").reason(Reason::FieldValueRequired).field_path(".workload"))]
 #[x_kube(validation = Rule::new("!has(self.overrides) || self.overrides.all(one, !has(one.jsonPatch)) || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)").message("manifests is required when an override sets jsonPatch").reason(Reason::FieldValueRequired).field_path(".manifests"))]
 #[x_kube(validation = Rule::new("!has(self.overrides) || !has(self.workload) || self.overrides.all(one, !has(one.images) || (has(self.workload.images) && one.images.all(container, container in self.workload.images)))").message("overrides may only set images for containers that are listed in workload.images").reason(Reason::FieldValueInvalid).field_path(".overrides"))]
 #[x_kube(validation = Rule::new("!has(self.artifact) || (!has(self.workload) && (!has(self.manifests) || size(self.manifests) == 0))").message("artifact is mutually exclusive with workload and manifests; if undo set the other field, use kubectl replace").reason(Reason::FieldValueInvalid).field_path(".artifact"))]
-#[x_kube(validation = Rule::new("!has(oldSelf.artifact) || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)").message("artifact cannot be removed once set; delete the rollout instead").reason(Reason::FieldValueRequired).field_path(".artifact"))]
+#[x_kube(validation = Rule::new("!has(oldSelf.artifact) || has(self.artifact) || has(self.manifests)").message("artifact cannot be removed once set; to delete the objects, set manifests: []; to keep them, delete the rollout").reason(Reason::FieldValueRequired).field_path(".artifact"))]
 #[x_kube(validation = Rule::new("!has(self.variants) || size(self.variants) == 0 || has(self.artifact) || (has(self.manifests) && size(self.manifests) > 0)").message("variants require manifests or artifact; to vary images, use overrides").reason(Reason::FieldValueInvalid).field_path(".variants"))]
 #[x_kube(validation = Rule::new("has(self.rolloutStrategy) != has(self.strategyRef)").message("exactly one of rolloutStrategy and strategyRef is required").reason(Reason::FieldValueInvalid).field_path(".rolloutStrategy"))]
 pub struct ClusterScopeRolloutSpec {
@@ -74,13 +75,14 @@ pub struct ClusterScopeRolloutSpec {
     /// allowed (see manifests in the agent chart's values). A Secret must be empty and of type Opaque or
     /// kubernetes.io/tls; it is created if absent, and never changed or deleted. Each object needs apiVersion, kind,
     /// metadata.name and, for namespaced kinds, metadata.namespace, and may appear only once. Changing the list starts
-    /// a new run. Mutually exclusive with workload. 1 to 100 objects, at most 192 KiB as JSON and 8 MiB of memory
+    /// a new run. An empty list deletes all objects, including adopted ones, after a user has confirmed that
+    /// (reason DeletionUnconfirmed). Mutually exclusive with workload. At most 100 objects, at most 192 KiB as JSON and 8 MiB of memory
     /// when parsed. Helm and Argo CD hooks without an install or upgrade event, such as delete, rollback and test
     /// hooks, are never applied. The Accepted condition lists them. Install and upgrade hooks run in weight order, once
     /// per cluster and run. A rollback or a drift repair runs no hook and undoes none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "InlineManifests::is_unset")]
     #[schemars(length(max = 100), extend("x-kubernetes-list-type" = "atomic"))]
-    pub manifests: Vec<Manifest>,
+    pub manifests: InlineManifests,
     /// An OCI artifact with the objects to apply, for payloads that are too large for manifests. Publish it with kubectl
     /// clusterrollout render --push or with flux push artifact. The objects are treated like those in manifests. Only
     /// the hub reads the registry, and a rollback never does. Changing the digest starts a new run. Mutually
@@ -442,10 +444,11 @@ fn default_progress_deadline() -> Seconds {
 impl Payload {
     /// Returns the payload of a spec, or `None` if the spec has nothing to deliver.
     pub fn from_spec(spec: &ClusterScopeRolloutSpec) -> Option<Self> {
-        let content = match &spec.workload {
-            Some(workload) => workload.content(),
-            None if spec.manifests.is_empty() => Content::Manifests(Manifests::of_artifact(spec.artifact.as_ref()?)),
-            None => Content::Manifests(Manifests::of(&spec.manifests)),
+        let content = match (&spec.workload, &spec.artifact) {
+            (Some(workload), _) => workload.content(),
+            (None, Some(artifact)) if spec.manifests.is_empty() => Content::Manifests(Manifests::of_artifact(artifact)),
+            (None, _) if spec.manifests.is_unset() => return None,
+            (None, _) => Content::Manifests(Manifests::of(&spec.manifests)),
         };
         let health_check_exprs = match &content {
             Content::Images(_) => Vec::new(),
@@ -464,6 +467,10 @@ impl Payload {
 
 /// Returns the hash of an entire spec as this release deserializes it, as 32 hexadecimal digits.
 pub fn spec_hash(spec: &ClusterScopeRolloutSpec) -> String {
+    // Earlier releases omitted an empty list. Another hash for the same generation would count as a restored hub (rule 43).
+    if spec.manifests.is_empty() && !spec.manifests.is_unset() {
+        return spec_hash(&ClusterScopeRolloutSpec { manifests: InlineManifests::default(), ..spec.clone() });
+    }
     // Serializing plain data cannot fail.
     short_sha256(&serde_json::to_string(spec).unwrap_or_default())
 }

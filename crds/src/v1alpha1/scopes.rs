@@ -42,6 +42,11 @@ impl Scopes {
         scopes
     }
 
+    /// Returns true if there are no scopes.
+    pub fn is_empty(&self) -> bool {
+        self.namespaces.is_empty() && self.kinds.is_empty()
+    }
+
     /// Returns true if the object is in one of these scopes.
     pub fn includes(&self, object: &ObjectRef) -> bool {
         match object.namespace.as_str() {

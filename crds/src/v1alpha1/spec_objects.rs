@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use crate::{ClusterScopeRolloutSpec, Manifest, ObjectRef, Scopes, Workload};
+use crate::{ClusterScopeRollout, ClusterScopeRolloutSpec, Manifest, ObjectRef, Scopes, Workload};
 
 /// The maximum length of any part of a valid object reference, in bytes: that of an API group and version.
 const MAX_PART_BYTES: usize = 317;
@@ -99,6 +99,16 @@ impl Scopes {
         let delivered = manifests.iter().flat_map(Manifest::target_namespaces);
         scopes.namespaces.extend(delivered.map(str::to_owned));
         scopes
+    }
+
+    /// Returns the scopes of a rollout on the hub. One whose manifests were emptied keeps those of its last objects.
+    pub fn from_rollout(rollout: &ClusterScopeRollout) -> Self {
+        Self::from_spec(&rollout.spec).or_retired(rollout.status.as_ref()).clone()
+    }
+
+    /// Returns these scopes of a spec or, if there are none, `status.retiredScopes`.
+    pub fn or_retired<'a>(&'a self, status: Option<&'a crate::ClusterScopeRolloutStatus>) -> &'a Self {
+        status.and_then(|status| status.retired_scopes.as_ref()).filter(|_| self.is_empty()).unwrap_or(self)
     }
 
     /// Returns the scopes that a rollout with this spec changes. For an artifact, these are the declared ones.

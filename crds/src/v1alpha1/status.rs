@@ -115,6 +115,10 @@ pub struct ClusterScopeRolloutStatus {
     /// rollout, then require the approve verb.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strategy_has_approvals: bool,
+    /// The scopes of the objects that the rollout had before its manifests were emptied. Changing the rollout and acting on it
+    /// still require permission in them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retired_scopes: Option<crate::Scopes>,
     /// The RolloutAnalysisTemplates that the run has pinned, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 136), extend("x-kubernetes-list-type" = "atomic"))]

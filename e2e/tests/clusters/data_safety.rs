@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::common::shared::Group;
 use crate::common::{
-    EAST, apply, member_kubectl, rollout_of, shared, wait_for_output, wait_for_phase, wait_for_status,
+    EAST, apply, confirm_deletion, member_kubectl, rollout_of, shared, wait_for_output, wait_for_phase, wait_for_status,
 };
 use crate::hooks::{Release, annotate, config, deployment, hook, object};
 
@@ -46,6 +46,13 @@ impl Release<'_> {
         self.playground.plugin().ok(&["rollback", self.name, "--reason=test"]).await.unwrap();
     }
 
+    /// Rolls out a revision that drops all workloads.
+    async fn roll_out_confirmed(&self, objects: &[Value], run: i64) {
+        self.apply(objects, "").await;
+        confirm_deletion(self.playground, self.name).await;
+        self.wait_for_run(run, Phase::Succeeded).await;
+    }
+
     async fn wait_for_caveat(&self, text: &str) {
         wait_for_status(self.playground, self.name, text, |status| {
             status.clusters.iter().any(|cluster| cluster.message.contains(text))
@@ -83,7 +90,7 @@ fn rule_20_owners_of_volume_claims_and_the_fields_of_users_survive() {
         release.create_owned(claim, &config("instance", "")).await;
 
         let wide = crd(&json!({"size": {"type": "string"}, "tier": {"type": "string"}}));
-        release.roll_out(&[wide], 2, Phase::Succeeded).await;
+        release.roll_out_confirmed(&[wide], 2).await;
         release.wait_for_report(ReportOutcome::Healthy, "not pruned: Database data-claims/orders").await;
         assert_eq!(
             release.get("databases,statefulsets,pvc,services", ".items[*].metadata.name").await,
@@ -99,7 +106,7 @@ fn rule_20_owners_of_volume_claims_and_the_fields_of_users_survive() {
         release.roll_out(&first, 3, Phase::Succeeded).await;
         assert_eq!(release.get("database/orders", ".tier").await, "gold");
 
-        release.roll_out(&[narrow], 4, Phase::Succeeded).await;
+        release.roll_out_confirmed(&[narrow], 4).await;
         release.kubectl(&["annotate", "statefulset/app", &format!("{ALLOW_DATA_LOSS_ANNOTATION}=true")]).await;
         release.wait_for("databases,statefulsets", ".items[*].metadata.name", "orders").await;
     });
@@ -157,7 +164,7 @@ fn rule_20_replaced_stateful_set_keeps_its_pods() {
         release.wait_for_run(2, Phase::RolledBack).await;
         assert_eq!(release.get("statefulset/app", "..requests.storage").await, "1Gi");
         assert_eq!(release.get("pods", ".items[*].metadata.uid").await, pods);
-        release.roll_out(&[config("app", "one")], 3, Phase::Succeeded).await;
+        release.roll_out_confirmed(&[config("app", "one")], 3).await;
         release.wait_for_caveat("not pruned: PersistentVolumeClaim data-resized/data-app-0").await;
     });
 }

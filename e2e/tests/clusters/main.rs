@@ -65,6 +65,7 @@ mod manifest_edge_cases;
 mod manifests;
 mod metrics;
 mod monitoring;
+mod moved_objects;
 mod newer_hub;
 mod notifications;
 mod on_call;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::common::agent_token::{CRDS, StolenToken, Write, apps, core, crd, harmful_metadata};
 use crate::common::docs::Shell;
 use crate::common::{
-    V1, V2, apply, assert_contains_all, controllers, member_kubectl, rollout, shared, wait_for_image, wait_for_phase,
+    V1, V2, apply, assert_contains_all, controllers, member_kubectl, rollout, rollout_of, shared, wait_for_image, wait_for_phase,
     wait_for_reason, wait_for_run,
 };
 
@@ -105,6 +105,37 @@ fn rule_44_teams_control_only_their_own_rollouts() {
         rollout_without_payload_needs_permission(&hub).await;
         action_with_wrong_scopes_is_rejected(playground).await;
         service_accounts_have_least_privilege(playground).await;
+    });
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn rule_44_retired_rollout_stays_with_its_team() {
+    shared::TWO.run(async |playground| {
+        let (hub, plugin) = (playground.kubectl(), playground.plugin());
+        let roles = format!("{USER_RBAC}{}{}", team_rbac("ann", "shop"), team_rbac("ben", "pay"));
+        hub.apply_server_side(&roles).await.unwrap();
+        let payload = "manifests: [{apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: retired}}]";
+        let strategy = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100}], soak: 0}}";
+        apply(playground, &rollout_of("retired", &format!("targetClusters: [{MEMBER}]"), payload, strategy)).await;
+        wait_for_run(playground, "retired", 1, Phase::Succeeded).await;
+
+        let patch = |change| ["patch", "csro", "retired", "--type", "merge", "--patch", change];
+        let retire = patch("spec: {manifests: []}");
+        assert_rejected(&run_as(&hub, "ben", &retire, "").await, "on namespaces shop");
+        assert_rejected(&run_as(&hub, "ann", &patch("spec: {manifests: null}"), "").await, "set manifests: []");
+        assert_succeeded(&run_as(&hub, "ann", &retire, "").await);
+        wait_for_reason(playground, "retired", "DeletionUnconfirmed").await;
+        let images = patch("spec: {workload: {kind: Deployment, namespace: shop, name: checkout, images: {app: v2}}}");
+        assert_rejected(&run_as(&hub, "ann", &images, "").await, "workload cannot be set");
+
+        let resume = ["resume", "retired", "--reason", "unused"];
+        assert_rejected(&run_as(&plugin, "ben", &resume, "").await, "on namespaces shop");
+        assert_succeeded(&run_as(&plugin, "ann", &resume, "").await);
+        wait_for_run(playground, "retired", 2, Phase::Succeeded).await;
+        let delete = ["delete", "csro", "retired", "--timeout", "60s"];
+        assert_rejected(&run_as(&hub, "ben", &delete, "").await, "on namespaces shop");
+        assert_succeeded(&run_as(&hub, "ann", &delete, "").await);
     });
 }
 

@@ -207,6 +207,7 @@ impl Release<'_> {
         self.update("2.0.0").await;
         self.roll_out(2, Phase::Succeeded).await;
         self.edit("/^  manifests:/,$c\\  manifests: [{apiVersion: v1, kind: ConfigMap, metadata: {namespace: shop, name: other}}]").await;
+        self.confirm_deletion().await;
         let status = self.roll_out(3, Phase::Succeeded).await;
         assert_contains_all(&status, &["not pruned: HelmRelease shop/first, HelmRepository shop/rollout-first"]);
         self.assert_runs("2.0.0", "v2").await;
@@ -273,10 +274,17 @@ impl Release<'_> {
         self.adopt().await;
         self.app.run("printf 'replicas: 0\\ntag: v2\\n' > values.yaml").await;
         self.update("1.0.0").await;
+        self.confirm_deletion().await;
         let status: Value = self.roll_out(2, Phase::Succeeded).await.parse().unwrap();
         assert_eq!(status["version"], "v2");
         self.wait_for_text("kept by Helm: StatefulSet shop/vault").await;
         assert!(self.app.get("statefulset").await.is_object());
+    }
+
+    /// Applies a file that drops all workloads, and confirms that.
+    async fn confirm_deletion(&self) {
+        self.app.run(APPLY).await;
+        crate::common::confirm_deletion(self.app.playground, &self.app.name).await;
     }
 
     async fn wait_for_text(&self, text: &str) {

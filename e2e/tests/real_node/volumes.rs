@@ -43,6 +43,13 @@ async fn roll_out(objects: &[Value]) {
     DATABASE.expect_outcome(Phase::Succeeded, "v1").await;
 }
 
+/// Applies a revision that omits the `StatefulSet`, and confirms that.
+async fn omit_database(objects: &[Value], step: &str) {
+    apply(&rollout(objects, step)).await;
+    DATABASE.wait_for_reason("DeletionUnconfirmed").await;
+    shell().run("kubectl clusterrollout resume database --reason test").await;
+}
+
 async fn roll_back() {
     shell().run("kubectl clusterrollout rollback database --reason test").await;
     DATABASE.wait_for_status(|status| status.phase == Some(Phase::RolledBack)).await;
@@ -66,7 +73,7 @@ async fn file_survives_an_omitted_stateful_set_a_late_rollback_and_a_replacement
 
     // The agent prunes only while the revision is healthy, and under emulation the pod's status lags.
     push_release("forgetful", "--exit-code=5,--exit-after=50s").await;
-    apply(&rollout(&[client("forgetful")], "{setWeight: 100, pause: 600}")).await;
+    omit_database(&[client("forgetful")], "{setWeight: 100, pause: 600}").await;
     DATABASE
         .wait_for_status(|status| {
             status.clusters.iter().any(|cluster| cluster.message.contains("not pruned: StatefulSet shop/database"))
@@ -75,7 +82,8 @@ async fn file_survives_an_omitted_stateful_set_a_late_rollback_and_a_replacement
     DATABASE.expect_outcome(Phase::RolledBack, "v1").await;
     assert_eq!(write_note("b").await, "ab");
 
-    roll_out(&[client("v1")]).await;
+    omit_database(&[client("v1")], "{setWeight: 100}").await;
+    DATABASE.expect_outcome(Phase::Succeeded, "v1").await;
     roll_back().await;
     assert_eq!(write_note("c").await, "abc");
 

@@ -226,6 +226,8 @@ pub(crate) enum ResumeEffect {
 pub(crate) enum Waiver {
     /// A member would be unable to roll back.
     RollbackCheck,
+    /// The revision deletes all workloads.
+    Removal,
     /// The workload has no request metrics.
     MissingMetrics,
     /// Members fail without the revision.
@@ -288,6 +290,7 @@ fn find_waiver(run: &Run, waiting: Option<&WaitingOn>) -> Option<Waiver> {
         return Some(Waiver::RollbackCheck);
     }
     match waiting? {
+        WaitingOn::DeletionUnconfirmed { .. } => Some(Waiver::Removal),
         WaitingOn::Preflight { finding: PreflightFinding::NoRequestMetrics, .. } => Some(Waiver::MissingMetrics),
         WaitingOn::Preflight { finding: PreflightFinding::PodCanaryUnsupported, .. } => Some(Waiver::PodCanary),
         WaitingOn::Delayed { delay, .. } if delay.is_baseline_failing => Some(Waiver::FailingBaseline),

@@ -21,6 +21,7 @@ mod draft;
 mod failures;
 mod finish;
 mod gate;
+mod handover;
 mod history;
 mod inherit;
 mod judge;
@@ -99,6 +100,9 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
 
     no_op::advance_checks(draft);
     advance::advance_runs(draft);
+    if rollout.is_some() {
+        plan::sync_removals(draft);
+    }
 
     // Bring each member to its target.
     if !is_deleted || draft.state.rolling_back_run().is_some() {
@@ -112,6 +116,7 @@ fn run_phases(draft: &mut Draft<'_>) -> bool {
     no_op::replan_if_settled(draft);
     deletion::advance_deletion(draft);
 
+    is_plan_stable &= !handover::advance_handovers(draft);
     claims::release_unneeded_claims(draft);
     reject::release_replaced_revisions(draft);
     actions::reject_stale_approvals(draft);
@@ -223,6 +228,10 @@ fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Op
     }
     let mut changed = BTreeSet::new();
     for (name, old, new) in members.changes_since(&before.members) {
+        // A label that this rollout does not read may decide whether another rollout wants its objects there.
+        if !claims.recipients.is_empty() && old.map(|info| &info.labels) != new.map(|info| &info.labels) {
+            return None;
+        }
         match member_impact(state, desired, &hub.policies, name, old, new) {
             Impact::None => {}
             Impact::Progress if can_repeat_stage(name, state, inputs) => return None,

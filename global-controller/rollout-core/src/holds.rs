@@ -20,13 +20,14 @@ use crate::analysis::{
     GateEvaluation, find_blocked_jobs, find_step_delay, missing_source, missing_source_in_run, mode_without_gate,
 };
 use crate::common::{MemberName, RunId, RunNumber, ShortList, TimeDelta, Timestamp};
-use crate::model::{DesiredState, Inputs, MemberPhase, RollbackCheck, Rollout, RolloutState, Run, RunPhase};
+use crate::model::{DesiredState, Inputs, MemberPhase, Removal, RollbackCheck, Rollout, RolloutState, Run, RunPhase};
 use crate::planning::approvals::has_irreplaceable_member;
 use crate::planning::claims::ClaimAvailability;
 use crate::planning::dependencies::{dependency_wait, stage_dependency_wait};
 use crate::planning::image_holds::{find_rolled_back_image, held_images};
 use crate::planning::next_run::{NextRun, next_run};
 use crate::planning::promotion::find_occupant;
+use crate::planning::removal::prune_delay_end;
 use crate::planning::selection::select_members;
 use crate::progress::category::Category;
 use crate::progress::pod_canary::first_pod_canary;
@@ -209,6 +210,7 @@ pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
         return Err(WaitingOn::StageEmpty { stage: stage.name.clone(), policy: stage.required_by.clone() });
     }
     members::check_health(view)?;
+    check_removal(run, inputs.now)?;
     // If m1 could not roll back from v2, no other member gets v2. Once all have it, a hold protects no member (rule 29).
     if let RollbackCheck::Rejected { member, reason } = &run.rollback_check
         && view.total().assigned < state.plan.len()
@@ -220,6 +222,17 @@ pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
     }
     check_gate_hold(view)?;
     members::check_rolled_back(view)
+}
+
+/// Checks that a run may delete the objects that its revision drops (rule 20).
+pub(crate) fn check_removal(run: &Run, now: Timestamp) -> Result<(), WaitingOn> {
+    if let Removal::Unconfirmed { objects, total } = &run.removal {
+        return Err(WaitingOn::DeletionUnconfirmed { objects: ShortList { first: objects.clone(), total: *total } });
+    }
+    match prune_delay_end(run) {
+        Some(until) if now < until => Err(WaitingOn::PruneDelay { until }),
+        _ => Ok(()),
+    }
 }
 
 /// Checks for evidence that stops a run in progress without rejecting it.

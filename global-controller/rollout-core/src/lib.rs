@@ -71,6 +71,7 @@ pub use model::*;
 pub use persistent_map::{Map, MapEntry};
 pub use planning::claims::{Contender, live_targets, reserved_by_older};
 pub use planning::dependencies::DependencyWait;
+pub use planning::handover::dropped_targets;
 pub use planning::impact::{Impact, annotations_read, involves_member, member_impact};
 pub use planning::policy::{Opening, PolicyBlock, relevant_policies};
 pub use planning::selection::{MemberSelection, select_members};

@@ -12,6 +12,7 @@ use crate::model::{
     Claims, Command, Decision, History, Inputs, MAX_PAST_RUNS, MemberPhase, MemberRecord, NoOpCheck, RolloutState, Run,
     RunPhase, UpdateStatus, targets_of,
 };
+use crate::planning::handover::listed_objects;
 use crate::planning::policy::policy_block;
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
 use crate::progress::category::Category;
@@ -215,9 +216,12 @@ fn lint_assignments(decision: &Decision, inputs: &Inputs, tally: Option<&Tally>,
             || (index == run.stage_index && run.admitted.contains(member))
             || (*intent == Intent::Observe && run.checks_for_no_op(member, &state.plan));
         violations.require(is_admitted, || format!("{member} is assigned {intent_name}, but no step has reached it"));
-        let holds_claims = claim_results
-            .entry((run.id, claims.held.get(member)))
-            .or_insert_with(|| claims.holds_all(&state.header.uid, member, &targets_of(&run.payload)));
+        let key = (run.id, claims.held.get(member), listed_objects(spec));
+        let holds_claims = claim_results.entry(key).or_insert_with_key(|(.., handed_over)| {
+            let mut targets = targets_of(&run.payload);
+            targets.retain(|target| !handed_over.contains(target));
+            claims.holds_all(&state.header.uid, member, &targets)
+        });
         violations.require(*holds_claims, || format!("{member} is assigned {intent_name} without a claim"));
         if *intent == Intent::Apply {
             if let Some(block) = policy_block(run, member, state.members.get(member), inputs) {

@@ -24,7 +24,7 @@ use crate::analysis::warnings::readiness_probe_warning;
 use crate::common::{MemberName, Timestamp, format};
 use crate::decide::build_run::{build_run, protect};
 use crate::gate::{AlertRule, Metric, Rule};
-use crate::holds::{may_follow_spec, may_start};
+use crate::holds::{check_removal, may_follow_spec, may_start};
 use crate::model::content::MemberContent;
 use crate::model::manifests::patch_for;
 use crate::model::{DesiredState, Inputs, Payload, Prerequisites, Rollout, RolloutState, Run, RunPhase};
@@ -345,7 +345,8 @@ fn unlabeled_for_overrides(payload: &Payload, members: &[MemberName], inputs: &I
 
 /// Returns the reason the rollout could not start, as the status would show it.
 fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) -> Option<WaitingOn> {
-    let Some(payload) = &rollout.payload else { return Some(WaitingOn::NoPayload) };
+    let payload = rollout.payload.as_ref().filter(|payload| !payload.content.is_empty() || state.run().is_some());
+    let Some(payload) = payload else { return Some(WaitingOn::NoPayload) };
     // The planned spec does not come from the hub's watch, so it is no evidence of a restore.
     let planned = Inputs { hub_fresh: false, ..with_rollout(inputs, rollout) };
     if let Err(hold @ (WaitingOn::HubRestored { .. } | WaitingOn::StoreRebuilt { .. })) =
@@ -360,7 +361,13 @@ fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &
     settled.runs.retain(|run| run.phase != RunPhase::RollingBack);
     settled.header.prerequisites =
         prerequisites(state, rollout, inputs).map(|one| Prerequisites { not_before: Timestamp::EPOCH, ..one });
-    may_start(NextRun::New(payload), rollout, &settled, inputs).err()
+    let members = match may_start(NextRun::New(payload), rollout, &settled, inputs) {
+        Ok(members) => members,
+        Err(hold) => return Some(hold),
+    };
+    let live = state.live_runs().find(|run| run.revision == payload.revision).cloned();
+    let run = live.unwrap_or_else(|| build_run(NextRun::New(payload), rollout, &members, state, inputs));
+    check_removal(&run, inputs.now).err().filter(WaitingOn::is_hold)
 }
 
 impl Wave {

@@ -30,6 +30,7 @@ use crate::holds::rollback::incomplete_rollback;
 use crate::holds::{may_enter_stage, may_observe};
 use crate::model::{Inputs, MemberPhase, RolloutState, Run, RunPhase, StageProgress, strategy_key};
 use crate::planning::next_run::{current_run, queued_revision};
+use crate::planning::removal::retired_scopes;
 use crate::planning::selection::select_members;
 use crate::planning::version::describe_revision;
 use crate::progress::reports::{MemberProblem, member_problem};
@@ -193,6 +194,7 @@ impl StatusView<'_> {
             expedited_by: run.and_then(|run| run.expedited_by.clone()),
             strategy: run.and_then(|run| self.pinned_strategy(run)),
             strategy_has_approvals: self.state().strategy_has_approvals(self.inputs()),
+            retired_scopes: retired_scopes(self.state(), self.inputs()),
             analysis_templates: run.map(|run| self.pinned_templates(run)).unwrap_or_default(),
             policies: run
                 .into_iter()

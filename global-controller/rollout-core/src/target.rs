@@ -19,6 +19,7 @@ use crate::model::{
     ClusterContent, Inputs, MemberPhase, MemberRecord, RevisionPhase, RolloutState, Run, RunPhase, targets_of,
 };
 use crate::planning::patience::{DELETION_PATIENCE, FIX_PATIENCE, is_fix_waiting};
+use crate::planning::handover::ceded_objects;
 use crate::planning::untested::untested_content;
 
 /// What a member should run.
@@ -325,9 +326,15 @@ impl<'a> Member<'a> {
         // The plan has only members on which the newest live run holds its claims. If v3 dropped a ConfigMap that another rollout
         // now manages, v2 can no longer be applied. Nor can a payload that was lost with the store.
         let is_newest = self.state.live_runs().next_back().is_some_and(|newest| newest.id == run.id);
-        let uid = &self.state.header.uid;
-        self.state.has_payload(run)
-            && (is_newest || self.inputs.claims.find_conflict(uid, self.name, &targets_of(&run.payload)).is_none())
+        self.state.has_payload(run) && (is_newest || !self.has_conflict(run))
+    }
+
+    /// Returns whether another rollout has claimed an object of a run that was not handed over to it.
+    fn has_conflict(&self, run: &Run) -> bool {
+        let ceded = ceded_objects(self.name, self.state, self.inputs);
+        let mut targets = targets_of(&run.payload);
+        targets.retain(|target| !ceded.contains(target));
+        self.inputs.claims.find_conflict(&self.state.header.uid, self.name, &targets).is_some()
     }
 
     /// Returns whether the member has failed with the revision of a run, which then never updates it without a retry.

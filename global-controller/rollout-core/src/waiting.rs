@@ -110,6 +110,16 @@ pub enum WaitingOn {
         /// The contested members, keyed by the name of the rollout that holds the claim.
         holders: BTreeMap<RolloutName, Vec<MemberName>>,
     },
+    /// The revision would delete all workloads, and a user must confirm that.
+    DeletionUnconfirmed {
+        /// The objects that would be deleted, starting with the workloads. Empty if they are unknown.
+        objects: ShortList<String>,
+    },
+    /// The revision drops objects, and another rollout may be about to take them over.
+    PruneDelay {
+        /// The time from which members are updated.
+        until: Timestamp,
+    },
     /// The revision was rolled back and is not rolled out again unless it is retried.
     NeedsRetry {
         /// The payload that was rolled back.
@@ -494,6 +504,8 @@ impl WaitingOn {
             Self::Dependency(wait) => wait.reason(),
             Self::DegradedAfterSuccess { .. } => Reason::DegradedAfterSuccess,
             Self::Conflicted { .. } => Reason::Conflicted,
+            Self::DeletionUnconfirmed { .. } => Reason::DeletionUnconfirmed,
+            Self::PruneDelay { .. } => Reason::PruneDelay,
             Self::NeedsRetry { is_quarantined: true, .. } => Reason::Quarantined,
             Self::NeedsRetry { .. } => Reason::RetryRequired,
             Self::RollbackIncomplete { .. } => Reason::RollbackIncomplete,
@@ -618,7 +630,7 @@ impl WaitingOn {
     /// Returns the time at which the wait ends without intervention, if any.
     pub fn until(&self) -> Option<Timestamp> {
         match self {
-            Self::Pause { until, .. } | Self::Soak { until, .. } => Some(*until),
+            Self::Pause { until, .. } | Self::Soak { until, .. } | Self::PruneDelay { until } => Some(*until),
             Self::MemberHealth { until, .. }
             | Self::MemberDisrupted { until, .. }
             | Self::CatchUpAnalysis { until, .. } => *until,

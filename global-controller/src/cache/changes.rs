@@ -45,6 +45,10 @@ impl ChangeTracker {
             return uids;
         }
         uids.extend(caches.hub.rollouts_overlapping(&dirty.claims));
+        // A rollout whose spec has dropped an object hands it over once another spec has it.
+        for target in &dirty.claims {
+            uids.extend(caches.mirror.read().claims().holders_of(target).cloned());
+        }
         uids.extend(caches.hub.read().dependents(&dirty.dependencies));
         if dirty.alerts {
             uids.extend(caches.mirror.read().rollouts_watching_alerts().cloned());

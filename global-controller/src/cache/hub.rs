@@ -12,6 +12,7 @@ pub(crate) mod raw_object;
 mod revocations;
 pub(crate) mod rollout;
 pub(crate) mod shared;
+mod targets;
 pub(crate) mod templates;
 mod validation;
 mod watch;
@@ -47,6 +48,7 @@ pub(crate) struct HubCache {
     members: BTreeMap<String, Arc<MemberCluster>>,
     /// Rollout names by UID.
     rollout_names: BTreeMap<String, String>,
+    rollouts_by_target: targets::TargetIndex,
     /// The UIDs of rollouts whose final deletion, after finalizer removal, was observed, with the time of each.
     deletions: BTreeMap<String, Instant>,
     /// The UIDs of the objects that were seen being deleted with `--cascade=orphan`, with the time of each. The garbage
@@ -133,6 +135,11 @@ impl HubCache {
 
     pub fn rollout_by_uid(&self, uid: &str) -> Option<&Arc<HubRollout>> {
         self.rollouts.get(self.rollout_names.get(uid)?)
+    }
+
+    /// Returns the names of the rollouts whose specs may have an object. The caller must check that they do.
+    pub fn rollouts_with(&self, target: &rollout_core::Target) -> impl Iterator<Item = &str> {
+        self.rollouts_by_target.find(target)
     }
 
     /// Returns the rollout with the given name.

@@ -136,6 +136,7 @@ impl Caches {
         drop(mirror);
         let (mut inputs, competitor_unvalidated_since) = self.add_reserved_claims(inputs, &state);
         let unvalidated_since = self.apply_resolution(object, &state, &mut inputs);
+        let recipient_unvalidated_since = self.add_recipients(&mut inputs, &state);
         let postponed_until = match unvalidated_since {
             Some(since) => {
                 // Other actions would be rejected for an invalid spec, so they wait.
@@ -143,7 +144,9 @@ impl Caches {
                 inputs.actions.retain(|one| starts_rollback(one) || handled.get(&one.uid).is_some());
                 postpone_for_validation(since, &state, &inputs)
             }
-            None => competitor_unvalidated_since.and_then(|since| upcoming(since + MAX_VALIDATION_WAIT)),
+            None => competitor_unvalidated_since
+                .and_then(|since| upcoming(since + MAX_VALIDATION_WAIT))
+                .or_else(|| postpone_for_validation(recipient_unvalidated_since?, &state, &inputs)),
         };
         let is_validated = unvalidated_since.is_none();
         Snapshot { state, header_revision, claims_version, inputs, is_validated, postponed_until }

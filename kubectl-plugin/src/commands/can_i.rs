@@ -15,7 +15,7 @@ use crate::arguments::CanIArguments;
 pub(crate) async fn run(hub: &HubClient, arguments: CanIArguments) -> Result<ExitCode> {
     let CanIArguments { verb, namespaces, kinds, rollout } = arguments;
     let mut scopes = match rollout {
-        Some(name) => Scopes::from_spec(&hub.rollout(&name).await?.spec),
+        Some(name) => Scopes::from_rollout(&hub.rollout(&name).await?),
         None => Scopes::default(),
     };
     scopes.namespaces.extend(namespaces);

@@ -201,7 +201,7 @@ async fn read_objects(spec: Option<&ClusterScopeRolloutSpec>, arguments: &DiffAr
     let Some(spec) = spec else { return Ok(Objects::default()) };
     let manifests = match &spec.artifact {
         Some(artifact) => pull_manifests(artifact, arguments.plain_http, arguments.ca_file.as_deref()).await?,
-        None => spec.manifests.clone(),
+        None => spec.manifests.to_vec(),
     };
     Ok(Objects { variants: spec.variants.clone(), manifests })
 }

@@ -21,6 +21,8 @@ pub const HELM: &str = "helm";
 /// The time of an entry that was handed over. The API server replaces it when the new owner changes the object.
 /// Until then, a recreated rollout takes the fields back without `forceConflicts`. An annotation would stay forever.
 const HANDOVER_TIME: &str = "1970-01-01T00:00:00Z";
+/// Replaces [`HANDOVER_TIME`] if a rollout has created the object and it moves to another rollout, which may then prune it.
+const CREATED_HANDOVER_TIME: &str = "1970-01-01T00:00:01Z";
 /// The API server's limit for all annotations of an object.
 const MAX_ANNOTATION_BYTES: usize = 256 * 1024;
 /// Fields that a rollout can own although its manifest lacks them. They get no owner, or the next apply would scale or
@@ -67,7 +69,20 @@ pub fn hand_over(live: &Value, manager: &str) -> Value {
 
 /// Returns true if an entry of `managedFields` was handed over, and its manager has not changed the object since.
 pub fn is_handed_over(entry: &Value) -> bool {
-    entry_string(entry, "time") == HANDOVER_TIME
+    matches!(entry_string(entry, "time"), HANDOVER_TIME | CREATED_HANDOVER_TIME)
+}
+
+/// Records in the result of [`hand_over`] that the rollout had created the object.
+pub fn mark_created_by_rollout(object: &mut Value) {
+    let entries = object.pointer_mut("/metadata/managedFields").and_then(Value::as_array_mut);
+    for entry in entries.into_iter().flatten().filter(|entry| is_handed_over(entry)) {
+        entry["time"] = CREATED_HANDOVER_TIME.into();
+    }
+}
+
+/// Returns true if a rollout has created the object and handed it over, and no other tool has applied it since.
+pub fn was_created_by_rollout(live: &Value) -> bool {
+    managed_entries(live).any(|entry| entry_string(entry, "time") == CREATED_HANDOVER_TIME)
 }
 
 /// Returns true if a rollout, existing or deleted, wrote the fields of an entry of `managedFields`.

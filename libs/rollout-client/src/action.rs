@@ -187,7 +187,7 @@ impl ActionRequest<'_> {
             step: run.map_or(status.step, |run| run.step),
             revision: revision.map_or_else(|| self.default_revision(rollout, &status), Ok)?,
             action: self.kind(),
-            scopes: Scopes::from_spec(&rollout.spec),
+            scopes: Scopes::from_rollout(rollout),
             user: String::new(),
             reason: String::new(),
         };

@@ -104,7 +104,7 @@ async fn get_permissions(
 ) -> Result<Json<Vec<&'static str>>, ErrorResponse> {
     let Some(Extension(hub)) = user_client else { return Ok(Json(Vec::new())) };
     let bad_gateway = |error: anyhow::Error| (StatusCode::BAD_GATEWAY, format!("{error:#}"));
-    let scopes = Scopes::from_spec(&hub.rollout_for_action(&name).await.map_err(bad_gateway)?.spec);
+    let scopes = Scopes::from_rollout(&hub.rollout_for_action(&name).await.map_err(bad_gateway)?);
     let mut verbs = Vec::new();
     for verb in VERBS {
         if hub.can_in_scopes(verb, &scopes).await.map_err(bad_gateway)? {

@@ -238,3 +238,27 @@ fn rule_22_drift_after_rollback_is_detected() {
     );
     assert!(!target.is_in_sync(Some(&entry), Some(&ready(&existing("bad again"))), OWN_MANAGER));
 }
+
+#[test]
+fn rule_07_object_that_has_moved_is_not_applied() {
+    let mut assignment = manifest_assignment();
+    assignment.spec.manifests.as_mut().unwrap().hand_over = vec![config_map_ref("a").key()];
+    let assignment = with_bundle(reported_assignment(&assignment, None), &[config_map("a", json!({}))]);
+    assert_eq!(desired_state(&assignment, &state(), "").unwrap().objects, []);
+}
+
+#[test]
+fn rule_07_rollback_neither_restores_nor_deletes_an_object_that_has_moved() {
+    let mut state = state();
+    state.forget(&config_map_ref("a"));
+    state.forget(&config_map_ref("b"));
+    assert_eq!(state.objects().collect::<Vec<_>>(), [config_map_ref("c")]);
+}
+
+#[test]
+fn rule_20_only_a_payload_that_is_meant_to_be_empty_prunes_everything() {
+    let mut assignment = manifest_assignment();
+    assert!(desired_state(&reported_assignment(&assignment, None), &state(), "").is_err());
+    assignment.spec.manifests.as_mut().unwrap().empty = true;
+    assert_eq!(desired_state(&reported_assignment(&assignment, None), &state(), "").unwrap().to_prune.len(), 3);
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crds::ObjectRef;
-use field_ownership::handover::{KUBECTL_CLIENT, hand_over};
+use field_ownership::handover::{KUBECTL_CLIENT, hand_over, mark_created_by_rollout};
 use field_ownership::pod_canary::has_borrowed_fields;
 
 use crate::apply::errors::Error;
@@ -19,6 +19,15 @@ use crate::common::logging::with_causes;
 
 const FOREIGN_CANARY: &str =
     "it has a pod canary that this assignment did not start; the hand-over command rolls it back";
+
+/// Whether the next rollout of an object may prune it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// A rollout has created the object, which moves to another one.
+    Created,
+    /// The next rollout only adopts the object.
+    Other,
+}
 
 impl Applier {
     /// Hands over all objects of a withdrawn assignment. Returns a message if the cluster refuses that for some of them,
@@ -65,16 +74,21 @@ impl Applier {
         object: &ObjectRef,
         kind: &Kind,
     ) -> Result<(), Error> {
+        self.hand_over_with_origin(assignment, object, kind, Origin::Other).await
+    }
+
+    /// Like [`Self::hand_over_object`], and tells the next rollout where the object comes from.
+    pub(super) async fn hand_over_with_origin(
+        &self,
+        assignment: &Assignment,
+        object: &ObjectRef,
+        kind: &Kind,
+        origin: Origin,
+    ) -> Result<(), Error> {
         let manager = field_manager_name(&assignment.spec.rollout.name);
         for _ in 1..ATTEMPT_LIMIT {
-            match limits::hold_responses(self.try_hand_over(CanaryTarget {
-                assignment,
-                object,
-                kind,
-                manager: &manager,
-            }))
-            .await
-            {
+            let target = CanaryTarget { assignment, object, kind, manager: &manager };
+            match limits::hold_responses(self.try_hand_over(target, origin)).await {
                 Err(error) if error.is_conflict() => {}
                 result => return result,
             }
@@ -82,7 +96,7 @@ impl Applier {
         Err(Error::ObjectChanged(object.to_string()))
     }
 
-    async fn try_hand_over(&self, target: CanaryTarget<'_>) -> Result<(), Error> {
+    async fn try_hand_over(&self, target: CanaryTarget<'_>, origin: Origin) -> Result<(), Error> {
         let CanaryTarget { assignment, object, kind, manager } = target;
         let Some(mut live) = objects::read(&self.client, object, kind).await? else { return Ok(()) };
         if has_borrowed_fields(&live) {
@@ -99,7 +113,10 @@ impl Applier {
                 changed => live = changed?.unwrap_or(live),
             }
         }
-        let next = hand_over(&live, manager);
+        let mut next = hand_over(&live, manager);
+        if origin == Origin::Created {
+            mark_created_by_rollout(&mut next);
+        }
         let patch = objects::patch_object(&self.client, object, kind, &live, &next, KUBECTL_CLIENT, WriteMode::Persist);
         self.with_lease(patch).await.map(drop)
     }

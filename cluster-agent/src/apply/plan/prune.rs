@@ -120,7 +120,9 @@ fn choose_action(
     let is_dropped = !diff.desired.is_rollback && diff.assignment.fields().is_none();
     let is_applied = FieldSet::applied_by(diff.manager, live).is_some();
     let entry = diff.state.entry(object).filter(|entry| entry.uid == Some(uid(live)));
-    let is_own = entry.is_some_and(|entry| entry.created || (is_applied && is_retirement(diff)));
+    // If the move is reverted, the object existed before this rollout had it, and is about to be handed back.
+    let is_received = diff.state.is_received(&assessed.uid) && !diff.assignment.returns_to_earlier_state();
+    let is_own = entry.is_some_and(|entry| entry.created || is_received || (is_applied && is_retirement(diff)));
     if object.is_secret() {
         return PruneAction::Retain;
     }
@@ -160,7 +162,7 @@ fn choose_action(
 
 /// Returns true if the object moves to another rollout.
 fn is_wanted_elsewhere(assignment: &Assignment, object: &ObjectRef, neighbors: &dyn Neighbors) -> bool {
-    neighbors.lists(assignment, object)
+    assignment.hands_over(object) || neighbors.lists(assignment, object)
 }
 
 /// Returns true if the revision has no objects, and so removes the adopted ones too. The desired objects cannot tell,

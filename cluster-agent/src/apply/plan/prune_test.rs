@@ -210,3 +210,13 @@ fn rule_20_running_job_is_replaced_only_after_its_deadline() {
         assert_eq!(found, is_awaited, "{ready} ready at {now}");
     }
 }
+
+#[test]
+fn rule_07_received_object_is_deleted_unless_the_move_is_reverted() {
+    let mut dropped = Dropped::new(&[deployment("search")]);
+    dropped.state.inventory[0].created = false;
+    dropped.state.received.insert("u1".to_owned());
+    assert_eq!(dropped.actions(), [PruneAction::Delete]);
+    dropped.assignment.spec.manifests.as_mut().unwrap().skip_hooks = true;
+    assert_eq!(dropped.actions(), [PruneAction::HandOver { is_reported: true }]);
+}

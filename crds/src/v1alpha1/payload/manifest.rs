@@ -146,6 +146,12 @@ impl Manifests {
         }
     }
 
+    /// Returns true for `manifests: []`. Manifests that were lost, or have yet to be pulled, have no objects either, but have
+    /// another hash.
+    pub fn is_empty(&self) -> bool {
+        self.objects.is_empty() && self.hash == Self::of(&[]).hash
+    }
+
     /// Summarizes the given manifests.
     pub fn of(manifests: &[Manifest]) -> Self {
         // Serializing plain data cannot fail. Map keys are sorted.
@@ -226,12 +232,30 @@ pub struct AssignedManifests {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub workloads: Vec<crate::MeasuredWorkload>,
+    /// The objects that have moved to other rollouts, as KIND.GROUP/NAMESPACE/NAME. The agent hands them over unchanged, and
+    /// neither applies, restores nor prunes them. They are not part of the hash. At most 2000.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = AssignedManifests::MAX_HANDED_OVER), inner(length(max = AssignedManifests::MAX_OBJECT_KEY_BYTES)))]
+    pub hand_over: Vec<String>,
+    /// Whether the payload has no objects, so that the agent deletes those of earlier revisions. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub empty: bool,
     /// Individual fields to set on an existing object, instead of applying objects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fields: Option<AssignedFields>,
 }
 
 impl AssignedManifests {
+    /// The maximum length of `hand_over`: the objects of two of the largest payloads.
+    pub const MAX_HANDED_OVER: usize = 2_000;
+    /// The maximum length of an entry of `hand_over`: a kind, a group, a namespace and a name, with their separators.
+    pub const MAX_OBJECT_KEY_BYTES: usize = 700;
+
+    /// Returns whether an object has moved to another rollout.
+    pub fn hands_over(&self, object: &ObjectRef) -> bool {
+        !self.hand_over.is_empty() && self.hand_over.contains(&object.key())
+    }
+
     /// Adds a member's values to an assignment of manifests, and to its hash.
     #[must_use]
     pub fn with_variables(self, variables: BTreeMap<String, String>) -> Self {
@@ -266,6 +290,6 @@ impl AssignedManifests {
         let text =
             if selected.is_empty() { String::new() } else { serde_json::to_string(&selected).unwrap_or_default() };
         let hash = short_sha256(&format!("{}\n{text}", manifests.hash));
-        Self { hash, overrides: override_indexes, ..Self::default() }
+        Self { hash, overrides: override_indexes, empty: manifests.is_empty(), ..Self::default() }
     }
 }

@@ -9,8 +9,15 @@ authorizer checks per policy, so a rollout with more than $maxScopes scopes requ
 {{- $maxScopes := 16 }}
 {{- define "rollout-hub.rolloutScopes" -}}
 # Scopes of the old and the new payload. The scope of a cluster-scoped object is its kind. A rollout without a payload
-# belongs to the namespace in its annotation, or else to all namespaces, so that every rollout has a scope.
-{{- range $name, $object := dict "new" "object" "old" "oldObject" }}
+# belongs to the namespace in its annotation, or else to all namespaces, so that every rollout has a scope. One whose
+# manifests were emptied keeps the scopes of its last objects, which only the controller can write to the status.
+- name: retiredScopes
+  expression: >-
+    oldObject == null || !has(oldObject.status) || !has(oldObject.status.retiredScopes) ? []
+    : (has(oldObject.status.retiredScopes.namespaces) ? oldObject.status.retiredScopes.namespaces : []).map(item, 'namespaces/' + item)
+    + (has(oldObject.status.retiredScopes.kinds) ? oldObject.status.retiredScopes.kinds : []).map(item, 'kinds/' + item)
+{{- range $name := list "old" "new" }}
+{{- $object := eq $name "old" | ternary "oldObject" "object" }}
 - name: {{ $name }}PayloadScopes
   expression: >-
     (has({{ $object }}.spec.workload) ? [{{ $object }}.spec.workload] : []).map(item,
@@ -34,6 +41,11 @@ authorizer checks per policy, so a rollout with more than $maxScopes scopes requ
 - name: {{ $name }}Scopes
   expression: >-
     {{ $object }} == null ? [] : variables.{{ $name }}PayloadScopes.size() > 0 ? variables.{{ $name }}PayloadScopes
+    : variables.retiredScopes.size() > 0 ? variables.retiredScopes
+    {{- if eq $name "new" }}
+    : oldObject != null && has(object.spec.manifests) && variables.oldPayloadScopes.size() > 0
+    && has(oldObject.status) && has(oldObject.status.run) && oldObject.status.run > 0 ? []
+    {{- end }}
     : ['namespaces/' + (has({{ $object }}.metadata.annotations) && 'rollout.example.com/namespace' in {{ $object }}.metadata.annotations
     ? {{ $object }}.metadata.annotations['rollout.example.com/namespace'] : '*')]
 {{- end }}

@@ -310,6 +310,12 @@ pub async fn wait_for_approval(
     .await
 }
 
+/// Waits until a revision that drops all workloads is on hold, and confirms it.
+pub async fn confirm_deletion(playground: &Playground, name: &str) {
+    wait_for_reason(playground, name, "DeletionUnconfirmed").await;
+    playground.plugin().ok(&["resume", name, "--reason=test"]).await.unwrap();
+}
+
 /// Sets (`key=value`) or removes (`key-`) a member's label. A test on a shared fleet must undo the change.
 pub async fn label_member(playground: &Playground, member: &str, label: &str) {
     playground.kubectl().ok(&["label", "membercluster", member, label, "--overwrite"]).await.unwrap();

@@ -20,6 +20,7 @@ use crate::model::{
     AssignmentPolicy, Attempt, CatchUp, ClusterContent, Command, EventKind, Inputs, MemberPhase, MemberRecord, Outage,
     PodCanary, Reachability, RestorePoint, RevisionEvent, RolloutState, Run, RunPhase, UpdateStatus,
 };
+use crate::planning::handover::objects_to_hand_over;
 use crate::planning::untested::{unplan_content, untested_content};
 use crate::progress::hooks::stop_hooks_after_abort;
 use crate::progress::pod_canary::plan_pod_canary;
@@ -499,7 +500,13 @@ fn build_spec(
     }
 }
 
-fn push_assignment(draft: &mut Draft<'_>, spec: RolloutAssignmentSpec) {
+fn push_assignment(draft: &mut Draft<'_>, mut spec: RolloutAssignmentSpec) {
+    let moved = objects_to_hand_over(&spec, &draft.state, draft.inputs);
+    let moved: Vec<String> = moved.into_iter().map(String::from).collect();
+    // Members share equal manifests until one is written to.
+    if let Some(manifests) = spec.manifests.as_mut().filter(|manifests| manifests.hand_over != moved) {
+        manifests.hand_over = moved;
+    }
     // A transaction writes each key once, and the last assignment is the one that the record refers to.
     draft.commands.retain(|command| !matches!(command, Command::Assign { member, .. } if *member == spec.member));
     draft.push_command(Command::Assign { member: MemberName::from(&spec.member), spec: Box::new(spec) });

@@ -11,6 +11,7 @@ use crate::model::{Effect, Inputs, Payload, Rollout, RolloutState, Run, RunPhase
 use crate::planning::approvals::inherit_approvals;
 use crate::planning::next_run::NextRun;
 use crate::planning::policy::previous_namespaces;
+use crate::planning::removal::assess_removal;
 use crate::planning::stages::{count_failures, count_members};
 use crate::planning::strategy::{initial_coverage, needs_restart, protect_stages};
 use crate::planning::version::describe_revision;
@@ -63,6 +64,7 @@ pub(crate) fn build_run(
     }
     count_members(&mut run, plan, state, inputs);
     protect(&mut run, plan, state, inputs);
+    run.removal = assess_removal(&run, plan, state, inputs);
     run
 }
 
@@ -81,6 +83,7 @@ fn continue_from(base: &Run, run: &mut Run) {
     run.payload.info = base.payload.info.clone();
     run.prerequisites.clone_from(&base.prerequisites);
     run.rollback_check = base.rollback_check.clone();
+    run.removal = base.removal.clone();
     run.retry_requested_at = base.retry_requested_at;
     run.first_failure.clone_from(&base.first_failure);
     run.gating.passed_at = base.gating.passed_at;

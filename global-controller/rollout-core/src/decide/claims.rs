@@ -13,7 +13,7 @@ use crate::common::{MemberName, RolloutName, RunNumber};
 use crate::model::{
     Claims, Command, EventKind, MemberPhase, Rollout, RolloutState, RunPhase, Target, claim_of, targets, targets_of,
 };
-use crate::planning::claims::ClaimAvailability;
+use crate::planning::handover::find_availability;
 use crate::waiting::WaitingOn;
 
 /// The maximum number of conflicting rollouts that get an Event and are recorded. Others appear only in the status.
@@ -38,7 +38,7 @@ pub(super) fn acquire_claims(
     let mut claims = draft.inputs.claims.clone();
     let mut contested = BTreeSet::new();
     for targets in target_sets {
-        let availability = ClaimAvailability::for_targets(rollout, &targets, selected, &claims);
+        let availability = find_availability(rollout, &targets, selected, &claims, &draft.state, draft.inputs);
         if targets == newest {
             contested = availability.contested.values().flatten().cloned().collect();
         }
@@ -88,7 +88,11 @@ pub(super) fn release_unneeded_claims(draft: &mut Draft<'_>) {
     let is_selected = |member: &MemberName| inputs.members.contains_key(member) && inputs.is_selected(member);
     release_claims(draft, |state, member| !state.members.contains_key(member) && !is_selected(member), |_| true);
     if let Some(needed) = needed_targets(&draft.state, rollout) {
-        release_claims(draft, has_converged, |target| !needed.contains(target));
+        // An object that awaits its deferred deletion can still move, which only its claim would reveal.
+        let has_deferred = |member: &MemberName| {
+            inputs.reports.get(member).and_then(|one| one.workload.as_ref()).is_some_and(|one| one.has_deferred_deletions)
+        };
+        release_claims(draft, |state, member| has_converged(state, member) && !has_deferred(member), |target| !needed.contains(target));
     }
 }
 
@@ -130,7 +134,7 @@ pub(super) fn release_claims_after_deletion(draft: &mut Draft<'_>) {
 }
 
 /// Releases the rollout's claims on the objects that match `on_target` in the members that match `in_member`.
-fn release_claims(
+pub(super) fn release_claims(
     draft: &mut Draft<'_>,
     in_member: impl Fn(&RolloutState, &MemberName) -> bool,
     on_target: impl Fn(&Target) -> bool,

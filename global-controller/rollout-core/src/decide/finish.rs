@@ -9,6 +9,7 @@ use crate::analysis::AnalysisRun;
 use crate::analysis::delayed::describe_delay;
 use crate::common::{MemberName, RunId, ShortList, Timestamp};
 use crate::model::{Decision, EventKind, RolloutState};
+use crate::planning::removal::prune_delay_end;
 use crate::progress::category::Category;
 use crate::recovery::hub::missing_hold_end;
 use crate::status::alerts;
@@ -102,7 +103,7 @@ fn next_decision_time(draft: &mut Draft<'_>) -> Option<Timestamp> {
         state.header.prerequisites.as_ref().map(|recorded| recorded.not_before),
     ];
     for run in &state.runs {
-        times.extend([run.phase.ends_at(), run.window_ends_at(), rollback::fallback_deadline(run)]);
+        times.extend([run.phase.ends_at(), run.window_ends_at(), rollback::fallback_deadline(run), prune_delay_end(run)]);
         times.push(rollback::yields_to_fix_at(view, run));
         if let Some(pause) = AnalysisRun::of_pause(run) {
             times.extend([Some(pause.grace_ends_at()), Some(pause.yields_at()), pause.next_watchdog_expiry(inputs)]);

@@ -12,6 +12,7 @@ use crate::model::{
     ClusterContent, EventKind, Inputs, MemberPhase, MemberRecord, Rollout, RolloutState, Run, RunPhase, UpdateStatus,
 };
 use crate::planning::dependencies::run_prerequisites;
+use crate::planning::removal::assess_removal;
 use crate::planning::selection::select_members_for;
 use crate::planning::stages::{admit, count_members};
 use crate::planning::strategy::{coverage_after, protect_stages};
@@ -60,6 +61,19 @@ pub(super) fn sync_plan(draft: &mut Draft<'_>, rollout: &Rollout, before: &Arc<V
     inherit::inherit_previous_states(draft);
     let has_dropped_objects = claims::holds_claim_on_dropped_object(draft, rollout);
     is_stable && !has_dropped_objects
+}
+
+/// Records what the runs would delete. That depends on other rollouts and on the earlier runs (rule 20).
+pub(super) fn sync_removals(draft: &mut Draft<'_>) {
+    for id in draft.active_run_ids() {
+        let Draft { state, inputs, .. } = &*draft;
+        let Some(run) = state.find_run(id) else { continue };
+        let removal = assess_removal(run, &state.plan, state, inputs);
+        if removal != run.removal {
+            draft.update_run(id, |run, _| run.removal = removal);
+            draft.needs_replan = true;
+        }
+    }
 }
 
 /// Applies what the policies demand of a run's stages.

@@ -234,8 +234,8 @@ pub(crate) fn check_updates(view: RunView<'_>) -> Result<(), WaitingOn> {
         require_none(members, |members| WaitingOn::Observation { members })?;
     }
     require_none(view.names(Category::AgentTooOld), |members| WaitingOn::AgentTooOld {
+        required_level: members.first.iter().map(|name| inputs.required_api_level(run, name)).max().unwrap_or_default(),
         members,
-        required_level: run.payload.api_level(),
     })?;
     require_none(view.names(Category::VariableUnresolved), |members| {
         // A member that matches no variant has this category too.

@@ -8,7 +8,7 @@ use crds::Content;
 use serde::Serialize;
 
 use crate::common::MemberName;
-use crate::model::{Claim, ClaimTable, RetainedRejections, RetainedStates, Rollout, Target};
+use crate::model::{Claim, ClaimTable, RetainedRejections, Recipient, RetainedStates, Rollout, Target};
 
 /// The claims that a decision about one rollout depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -20,6 +20,9 @@ pub struct Claims {
     pub reserved: ClaimTable,
     /// The previous states that deleted rollouts left on the rollout's targets. They pass to the holder of the claim.
     pub retained: RetainedStates,
+    /// The other rollouts whose specs have objects that this rollout has dropped.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub recipients: Vec<Recipient>,
     /// What deleted rollouts of those targets have rejected.
     pub rejections: RetainedRejections,
 }

@@ -1,6 +1,6 @@
 //! The inputs of a decision other than the rollout's own state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{ClusterScopeRolloutStatus, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
@@ -9,7 +9,7 @@ use crate::common::{MemberMap, MemberName, Timestamp};
 use crate::gate::{GateSettings, ReceivedAlerts, Samples};
 use crate::model::{
     ActionInfo, Claims, HubInfo, MemberInfo, MemberPhase, MemberRecord, Policy, Problem, Reachability, Rollout, Run,
-    Stage,
+    Stage, Target,
 };
 
 /// The inputs of a decision about one rollout, other than its state.
@@ -226,7 +226,23 @@ impl Inputs {
 
     /// Returns whether a member's agent is too old to understand the run's assignments (rule 49).
     pub(crate) fn is_agent_too_old(&self, run: &Run, member: &MemberName) -> bool {
-        self.acting_member(member).is_some_and(|info| info.api_level < run.payload.api_level())
+        self.acting_member(member).is_some_and(|info| info.api_level < self.required_api_level(run, member))
+    }
+
+    /// Returns the API level that a member's agent needs for a run. An agent that knows no handover would prune a moved object.
+    pub(crate) fn required_api_level(&self, run: &Run, member: &MemberName) -> i32 {
+        let uid = self.desired.rollout().map(|rollout| &rollout.uid);
+        let would_be_pruned = |target: &Target| {
+            self.claims.holder(member, target).is_some_and(|claim| Some(&claim.uid) == uid)
+                && !run.payload.objects().iter().any(|object| target.is(object))
+        };
+        let needs_handover = self.wanted_elsewhere(member).into_iter().any(would_be_pruned);
+        run.payload.api_level().max(if needs_handover { crds::HANDOVER_API_LEVEL } else { crds::FIRST_API_LEVEL })
+    }
+
+    /// Returns the objects that the spec has dropped, and that other rollouts want in a member (rule 7).
+    pub(crate) fn wanted_elsewhere(&self, member: &MemberName) -> BTreeSet<&Target> {
+        self.claims.recipients.iter().flat_map(|one| one.wanted_in(member, self.labels_of(member))).collect()
     }
 
     /// Returns whether a cordon prevents assigning the revision to a member. A member that was already assigned

@@ -14,7 +14,7 @@ use crate::gate::baseline::Discovery;
 use crate::gate::{Gate, GateDefaults, GateId, QueryEvidence};
 use crate::model::{
     AssignmentPolicy, Attempt, CatchUp, ContentId, ContentProgress, Coverage, FailureRules, MemberPhase, MemberRecord,
-    OnConflict, Payload, Pipeline, Prerequisites, Rollout, Stage, StageProgress, Step, Weight,
+    OnConflict, Payload, Pipeline, Prerequisites, Removal, Rollout, Stage, StageProgress, Step, Weight,
 };
 
 /// One attempt to bring the fleet to a revision.
@@ -81,6 +81,9 @@ pub struct Run {
     /// Whether members would be able to roll back the payload.
     #[serde(default, skip_serializing_if = "RollbackCheck::is_pending")]
     pub rollback_check: RollbackCheck,
+    /// What the run deletes, and whether a user has confirmed that (rule 20).
+    #[serde(default, skip_serializing_if = "crate::common::is_default")]
+    pub removal: Removal,
     /// A description of the first member failure in the stage with the worst failures, quoting its agent. May be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub first_failure: String,
@@ -409,6 +412,7 @@ impl Run {
             effect: Effect::None,
             no_op_check: NoOpCheck::Off,
             rollback_check: RollbackCheck::Pending,
+            removal: Removal::None,
             first_failure: String::new(),
             failure: None,
             acceptance: None,

@@ -43,6 +43,11 @@ impl Target {
         Self { kind, namespace: object.namespace.clone(), name: object.name.clone() }
     }
 
+    /// Returns whether this is the target of a manifest.
+    pub(crate) fn is(&self, object: &ObjectRef) -> bool {
+        self.name == object.name && *self == Self::of_object(object)
+    }
+
     /// Returns whether the name contains `{{cluster}}`, so that the target is one object on the hub for each member.
     pub fn is_pattern(&self) -> bool {
         self.name.contains(CLUSTER_PLACEHOLDER)

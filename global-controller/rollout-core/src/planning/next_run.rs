@@ -38,7 +38,8 @@ impl NextRun<'_> {
 
 /// Returns the run that the spec calls for, unless that is the latest run or is queued behind it.
 pub(crate) fn next_run<'a>(state: &'a RolloutState, rollout: &'a Rollout, inputs: &Inputs) -> Option<NextRun<'a>> {
-    let payload = rollout.payload.as_ref()?;
+    // Before the first run, an empty payload has nothing to delete (rule 3).
+    let payload = rollout.payload.as_ref().filter(|payload| !payload.content.is_empty() || state.run().is_some())?;
     if run_ahead_of_queue(state, inputs).is_some() {
         return None;
     }

@@ -16,7 +16,8 @@ pub(crate) fn can_finish(state: &RolloutState, run: &Run, next: &crds::Revision,
     // If v2 waits for `resume` after a rollback and v3 does not, v3 is the new payload that ends the hold (rule 57).
     let is_replaced =
         state.header.revisions.held_by(&run.revision).is_some() && state.header.revisions.held_by(next).is_none();
-    let cannot_start = !run.has_assigned() && run.empty_stage().is_some();
+    // If v2 would delete all workloads by mistake, v3 is likely its correction (rule 20).
+    let cannot_start = !run.has_assigned() && (run.empty_stage().is_some() || run.removal.is_unconfirmed());
     let must_restart =
         || inputs.desired.rollout().is_some_and(|rollout| needs_restart(run, rollout, &state.plan, state, inputs));
     !is_replaced && !run.gating.awaits_fix && !state.is_lost(run) && !cannot_start && !must_restart()

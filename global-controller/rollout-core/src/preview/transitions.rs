@@ -1,13 +1,13 @@
 //! Pairs what each member runs with what it would receive, for `plan --diff`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AssignedWorkload, Intent, ReportOutcome, Revision};
 
 use crate::analysis::live_images::unreached_images;
 use crate::common::MemberName;
 use crate::model::content::MemberContent;
-use crate::model::{Inputs, Rollout, RolloutState};
+use crate::model::{Inputs, Rollout, RolloutState, Target};
 use crate::planning::selection::select_members;
 
 const UNKNOWN: &str = "the hub has no record of what these clusters run, so the whole payload is shown; existing objects would be updated";
@@ -44,6 +44,8 @@ pub struct Transition {
     pub before: Option<ContentVersion>,
     /// What the member would receive, or `None` if a variable has no value.
     pub after: Option<ContentVersion>,
+    /// The dropped objects that are handed over to other rollouts.
+    pub moved: BTreeSet<Target>,
     /// What limits the accuracy of `before`.
     pub note: Option<&'static str>,
 }
@@ -66,7 +68,8 @@ pub fn transitions(state: &RolloutState, rollout: &Rollout, inputs: &Inputs) -> 
         let notes = [(before.is_none(), UNKNOWN), (is_drifted, DRIFTED), (inputs.is_unreachable(&member), UNREACHABLE)];
         let note = notes.into_iter().find_map(|(applies, note)| applies.then_some(note));
         let after = content.map(|content| version(&payload.revision, content));
-        groups.entry(Transition { before, after, note }).or_default().push(member);
+        let moved = inputs.wanted_elsewhere(&member).into_iter().cloned().collect();
+        groups.entry(Transition { before, after, moved, note }).or_default().push(member);
     }
     groups
 }

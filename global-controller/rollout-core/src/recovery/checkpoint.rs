@@ -13,7 +13,7 @@ use crate::common::{RunId, RunNumber, StageName, Timestamp};
 use crate::gate::QueryEvidence;
 use crate::model::{
     Acceptance, Cause, ContentId, ContentProgress, Coverage, Effect, FailedClusters, Failure, Inputs, Payload,
-    Pipeline, Revisions, RolledBackImages, RolloutState, Run, RunPhase, Stage, strategy_key,
+    Pipeline, Removal, Revisions, RolledBackImages, RolloutState, Run, RunPhase, Stage, strategy_key,
 };
 
 /// The maximum number of entries in each set of a run's contents, which keeps them below half of the checkpoint's 64
@@ -56,6 +56,9 @@ pub(crate) struct SavedRun {
     #[serde(default, skip_serializing_if = "crate::common::is_default")]
     contents: ContentProgress,
     effect: Effect,
+    /// Whether the run waits for a user to confirm its deletions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_unconfirmed: bool,
     started_at: Timestamp,
     #[serde(skip_serializing_if = "Option::is_none")]
     finished_at: Option<Timestamp>,
@@ -139,6 +142,7 @@ impl SavedRun {
             effect,
             failure,
             acceptance,
+            removal,
             // These come from the spec or from the members, or are lost on purpose.
             payload: _,
             admitted: _,
@@ -188,6 +192,7 @@ impl SavedRun {
                 released_hashes: BTreeMap::new(),
             },
             effect: *effect,
+            is_unconfirmed: removal.is_unconfirmed(),
             started_at: *started_at,
             finished_at: *finished_at,
             coverage: coverage.clone(),
@@ -236,6 +241,7 @@ impl SavedRun {
             run.step = run.stage_spec().steps.len();
         }
         run.effect = self.effect;
+        run.removal = if self.is_unconfirmed { Removal::UNKNOWN } else { Removal::None };
         run.finished_at = self.finished_at;
         run.coverage.clone_from(&self.coverage);
         run.expedited_by.clone_from(&self.expedited_by);

@@ -172,6 +172,10 @@ impl WaitingOn {
             }
             Self::NoMembersSelected => "No clusters are selected.".to_owned(),
             Self::Conflicted { holders } => format_conflict(holders),
+            Self::DeletionUnconfirmed { objects } => format_unconfirmed(objects),
+            Self::PruneDelay { until } => {
+                format!("Waiting until {} for another rollout to take over the dropped objects", format::time(*until))
+            }
             Self::Paused { remaining: None } => "No more clusters are updated while spec.paused is true.".to_owned(),
             Self::Paused { remaining: Some(remaining) } => {
                 format!("Paused with {} of the step's pause remaining.", format::duration(remaining.as_secs()))
@@ -520,6 +524,15 @@ fn format_gate(verdict: Option<Verdict>, text: &str) -> String {
 
 fn format_agent_too_old(members: &ShortList<MemberName>, required_level: i32) -> String {
     format!("Agent too old on {}: the revision requires API level {required_level}.", members.format_clusters())
+}
+
+/// Returns the message for a revision that would delete these objects.
+fn format_unconfirmed(objects: &ShortList<String>) -> String {
+    if objects.is_empty() {
+        return "The revision drops all workloads of the rollout, and would delete them.".to_owned();
+    }
+    let names = format::list_of(format::fit_list(&objects.first), objects.total);
+    format!("The revision drops all workloads of the rollout. It would delete {names}.")
 }
 
 /// Returns the message for a rollout that disappeared from the hub.

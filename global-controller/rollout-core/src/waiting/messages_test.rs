@@ -195,6 +195,8 @@ examples! {
         text: format!("on cluster {CLUSTER}: {WORKLOAD} has the Recreate strategy"), stage: "production".into(), step: 2,
         revision: revision()
     };
+    DeletionUnconfirmed { objects: (0..60).map(|index| format!("Deployment shop/checkout-{index}")).collect() };
+    PruneDelay { until: NOW };
     Soak { until: NOW, members: 200 };
     CatchUpAnalysis { members: names(), text: EVIDENCE.into(), until: None, verdict: Some(verdict) } for verdict in VERDICTS;
     SourceMissing { source } for source in sources();

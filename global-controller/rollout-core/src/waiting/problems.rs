@@ -59,6 +59,10 @@ impl WaitingOn {
                 let omitted = &members.first[format::fit_list(&members.first).len()..];
                 omitted.chunks(format::MAX_NAMES).map(|names| format!("Also: {}", format::list(names))).collect()
             }
+            Self::DeletionUnconfirmed { objects } => {
+                let omitted = &objects.first[format::fit_list(&objects.first).len()..];
+                omitted.chunks(format::MAX_NAMES).map(|names| format!("Also: {}", format::list(names))).collect()
+            }
             _ => Vec::new(),
         };
         let listed = details.iter().take(WaitingOnStatus::MAX_LISTED);

@@ -190,6 +190,9 @@ impl Steps<'_> {
             WaitingOn::RollbackIncomplete { .. } => {
                 self.advise("Fix the cause, and the rollback continues automatically")
             }
+            WaitingOn::DeletionUnconfirmed { .. } => self
+                .advise("If this is a mistake, apply the earlier payload again, and give another service a rollout with another name")
+                .run_action("To delete the objects", Resume),
             WaitingOn::RollbackBlocked { .. } => {
                 self.advise("Change the spec").run_action("To accept the risk instead", Resume)
             }
@@ -262,6 +265,7 @@ impl Steps<'_> {
             | WaitingOn::MemberHealth { .. }
             | WaitingOn::Pause { .. }
             | WaitingOn::Soak { .. }
+            | WaitingOn::PruneDelay { .. }
             | WaitingOn::Gate { verdict: None | Some(Verdict::Pass), .. }
             | WaitingOn::CatchUpAnalysis { verdict: None, .. }
             | WaitingOn::Cleanup { .. }

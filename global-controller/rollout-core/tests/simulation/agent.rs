@@ -563,6 +563,7 @@ impl Agent {
             target_namespaces: self.target_namespaces.clone(),
             snapshot: spec.manifests.is_some().then(|| snapshot_name(&self.objects)),
             matches_payload: spec.manifests.as_ref().is_some_and(|manifests| manifests.hash == self.objects),
+            has_handed_over: spec.manifests.as_ref().is_some_and(|manifests| !manifests.hand_over.is_empty()),
             inherits_previous: spec.inherited.is_some() && !self.has_outdated_previous(spec),
             ..WorkloadObservation::default()
         };

@@ -73,6 +73,10 @@ impl CachedKind for HubRollout {
 
     fn replace(cache: &mut HubCache, objects: Vec<Self>) {
         cache.rollout_names = objects.iter().filter_map(|object| Some((object.uid()?, object.name_any()))).collect();
+        cache.rollouts_by_target = super::targets::TargetIndex::default();
+        for object in &objects {
+            cache.rollouts_by_target.insert(object);
+        }
         cache.rollouts = objects.into_iter().map(|object| (object.name_any(), Arc::new(object))).collect();
     }
 
@@ -82,6 +86,7 @@ impl CachedKind for HubRollout {
         let object = Arc::new(object);
         let old = cache.rollouts.insert(name.clone(), Arc::clone(&object));
         cache.rollout_names.insert(uid.clone(), name);
+        cache.rollouts_by_target.replace(old.as_deref(), &object);
         let Some(old) = old else { return notifications_for(cache, &object, &uid) };
         // Claims depend only on the spec, and deletion also increments the generation. A status change does not affect
         // other rollouts.
@@ -106,6 +111,7 @@ impl CachedKind for HubRollout {
         match cache.rollouts.get(&name).filter(|cached| cached.metadata.uid == deleted.uid).cloned() {
             Some(cached) => {
                 cache.rollouts.remove(&name);
+                cache.rollouts_by_target.remove(&cached);
                 notifications_for(cache, &cached, &uid)
             }
             None => vec![Notification::Rollout { uid }],

@@ -317,7 +317,7 @@ impl HubRollout {
 
     /// Returns the scopes (namespaces and cluster-scoped kinds) that the spec changes, even if it is invalid.
     pub fn scopes(&self) -> &Scopes {
-        &self.spec.scopes
+        self.spec.scopes.or_retired(self.status.as_ref())
     }
 
     /// Returns the name under which the rollout shares queues and quotas: its first scope. An author needs permission in

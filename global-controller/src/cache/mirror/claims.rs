@@ -61,6 +61,16 @@ impl ClaimIndex {
         self.by_holder.get(uid).map(|(held, _)| held.clone()).unwrap_or_default()
     }
 
+    /// Returns the objects that one rollout has claimed in any member.
+    pub fn targets_of(&self, uid: &str) -> impl Iterator<Item = &Target> {
+        self.by_holder.get(uid).into_iter().flat_map(|(_, targets)| targets)
+    }
+
+    /// Returns the UIDs of the rollouts that have claimed an object in any member.
+    pub fn holders_of(&self, target: &Target) -> impl Iterator<Item = &String> {
+        self.by_target.get(target).into_iter().flatten()
+    }
+
     /// Returns all claims of the holder `uid`, plus the claims of other rollouts on `targets`. `hub` is the member that
     /// represents the hub.
     ///

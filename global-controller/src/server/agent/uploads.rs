@@ -24,6 +24,8 @@ const MAX_HEALTH_CHECKS: (usize, usize) = (32, 1024);
 const MAX_FIELDS_BYTES: usize = 32 * 1024;
 /// The size of 32 workloads with the longest names.
 const MAX_WORKLOADS_BYTES: usize = 12 * 1024;
+/// The limit on the references to the objects of one payload.
+const MAX_HANDED_OVER_BYTES: usize = 160 * 1024;
 /// How many runs a member may be ahead of the rollout's status on the hub, which lags by only seconds.
 const MAX_RUNS_AHEAD: i64 = 1_000;
 /// Maximum run number for a rollout that has no status on the hub.
@@ -154,6 +156,8 @@ fn manifests_within_limits(manifests: &AssignedManifests) -> bool {
         })
         && serde_json::to_string(&manifests.workloads).is_ok_and(|json| json.len() <= MAX_WORKLOADS_BYTES)
         && manifests.overrides.len() <= MAX_OVERRIDES
+        && manifests.hand_over.len() <= AssignedManifests::MAX_HANDED_OVER
+        && manifests.hand_over.iter().map(String::len).sum::<usize>() <= MAX_HANDED_OVER_BYTES
         && manifests.variables.len() <= crds::MAX_VARIABLES
         && serde_json::to_string(&manifests.variables).is_ok_and(|json| json.len() <= crds::MAX_VARIABLES_BYTES)
         && manifests.fields.as_ref().is_none_or(|fields| json_size(fields) <= MAX_FIELDS_BYTES)

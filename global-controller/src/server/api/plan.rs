@@ -121,9 +121,10 @@ async fn authorize_plan(
     user_client: Option<&HubClient>,
     json: Box<RawValue>,
 ) -> Result<(), ErrorResponse> {
+    let caches = Arc::clone(&planner.measurer.caches);
     let identify = move || {
         let rollout = parse_request(json.get())?.rollout;
-        Ok::<_, ErrorResponse>((Scopes::from_spec(&rollout.spec), rollout.uid().unwrap_or_default()))
+        Ok::<_, ErrorResponse>((planned_scopes(&caches, &rollout), rollout.uid().unwrap_or_default()))
     };
     let (scopes, uid) = planner.pool.run(&[], identify).await?;
     // The plan describes the runs that are stored under the UID, which the user can choose freely.
@@ -139,6 +140,14 @@ async fn authorize_plan(
     Ok(())
 }
 
+/// Returns the scopes of a planned rollout. An empty payload has those of the rollout whose objects it would delete.
+fn planned_scopes(caches: &Caches, rollout: &crds::ClusterScopeRollout) -> Scopes {
+    let scopes = Scopes::from_spec(&rollout.spec);
+    let hub = caches.hub.read();
+    let current = hub.rollout_by_uid(&rollout.uid().unwrap_or_default()).filter(|_| scopes.is_empty());
+    current.map_or(scopes, |current| current.scopes().clone())
+}
+
 async fn build_plan(
     planner: &Planner,
     is_local: bool,
@@ -150,7 +159,7 @@ async fn build_plan(
     let unparsed = Arc::clone(&json);
     let parse = move || {
         let request = parse_request(json.get())?;
-        let scopes = Scopes::from_spec(&request.rollout.spec);
+        let scopes = planned_scopes(&caches, &request.rollout);
         // Other requests finish here, so that they never wait in their parsed form.
         Ok((preview_without_payloads(&caches, request)?, scopes))
     };
@@ -224,11 +233,11 @@ async fn preview_with_payloads(
     let mut payloads = diff::Payloads::new();
     if let Some(payload) = Payload::from_spec(spec) {
         if shows_diff {
-            reader.authorize(&Scopes::from_spec(spec), None).await?;
+            reader.authorize(&planned_scopes(&planner.measurer.caches, &request.rollout), None).await?;
         }
         payloads.insert(
             Revision::of(&payload),
-            (Arc::new(FullPayload { payload, manifests: spec.manifests.clone() }), bundle.clone()),
+            (Arc::new(FullPayload { payload, manifests: spec.manifests.to_vec() }), bundle.clone()),
         );
     }
     let caches = Arc::clone(&planner.measurer.caches);

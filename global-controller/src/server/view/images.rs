@@ -220,7 +220,7 @@ fn describe_hidden_images(payload: &Payload, images: &BTreeSet<String>) -> Optio
     if let Some(object) = objects.iter().rfind(|object| object.deploys_other_objects()) {
         return Some(format!("Flux or Argo CD chooses the images of {object}"));
     }
-    if payload.manifests().is_some() && objects.is_empty() {
+    if payload.manifests().is_some() && objects.is_empty() && !payload.is_empty() {
         return Some("the manifests are not loaded".to_owned());
     }
     let is_custom = |object: &&ObjectRef| object.group().contains('.') && !object.group().ends_with(".k8s.io");

@@ -1,5 +1,5 @@
 //! The `Resume` action continues a run that is on hold, after a store loss, after an earlier revision was rejected,
-//! after an undo by hand, because a member reported that it would be unable to roll back, or because the gate leaves the decision to a user.
+//! after an undo by hand, before it deletes all workloads, because a member reported that it would be unable to roll back, or because the gate leaves the decision to a user.
 
 use super::{ActionProgress, ActionResult, check_not_before_store_loss, check_rollout, format_author, target_run};
 use crate::action_checks::{ResumeEffect, Waiver, check_not_deleted, check_resume, check_revision};
@@ -8,7 +8,7 @@ use crate::decide::build_assignment;
 use crate::decide::draft::Draft;
 use crate::holds::may_end_phase;
 use crate::model::run::UpdatedBefore;
-use crate::model::{ActionInfo, ClusterContent, EventKind, RollbackCheck, Run, RunPhase};
+use crate::model::{ActionInfo, ClusterContent, EventKind, Removal, RollbackCheck, Run, RunPhase};
 use crate::planning::image_holds::{held_images, held_payloads};
 use crate::progress::category::Category;
 use crate::waiting::WaitingOn;
@@ -106,6 +106,10 @@ fn apply_waiver(run: &mut Run, waiver: Waiver, now: Timestamp) -> &'static str {
         Waiver::RollbackCheck => {
             run.rollback_check = RollbackCheck::Waived;
             "The run continues. A rollback will leave behind any changes that cannot be reverted."
+        }
+        Waiver::Removal => {
+            run.removal = Removal::Confirmed;
+            "The run deletes the objects that its revision drops, wave by wave."
         }
         Waiver::MissingMetrics => {
             run.gating.waivers.missing_metrics = true;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use crds::deletion::Retention;
 use crds::{Manifest, ObjectRef, PlanResponse, PlannedDeletions, RetainedObject};
-use rollout_core::{MemberName, Transition};
+use rollout_core::{MemberName, Target, Transition};
 
 use super::{Differ, Payloads, Side, read_documents};
 
@@ -23,10 +23,10 @@ pub(in crate::server::api::plan) fn add_deletions(
     // Members that differ only in their variables lose the same objects.
     let mut groups = BTreeMap::<_, (_, Vec<String>)>::new();
     let mut errors = BTreeSet::new();
-    for (Transition { before, after, .. }, members) in transitions {
+    for (Transition { before, after, moved, .. }, members) in transitions {
         match (differ.side(before.as_ref()), differ.side(after.as_ref())) {
             (Ok(Some(old)), Ok(Some(new))) => {
-                let key = (old.revision, old.variant, old.overrides, new.variant);
+                let key = (old.revision, old.variant, old.overrides, new.variant, moved);
                 let (_, names) = groups.entry(key).or_insert(([old, new], Vec::new()));
                 names.extend(members.iter().map(ToString::to_string));
             }
@@ -35,8 +35,8 @@ pub(in crate::server::api::plan) fn add_deletions(
         }
     }
     let mut members_by_removed = BTreeMap::<Removed, Vec<String>>::new();
-    for ([old, new], members) in groups.into_values() {
-        match list_removed(&mut differ, old, new) {
+    for ((.., moved), ([old, new], members)) in groups {
+        match list_removed(&mut differ, old, new, moved) {
             Ok((deleted, retained)) if deleted.is_empty() && retained.is_empty() => {}
             Ok(removed) => members_by_removed.entry(removed).or_default().extend(members),
             Err(error) => _ = errors.insert(error.to_string()),
@@ -49,7 +49,7 @@ pub(in crate::server::api::plan) fn add_deletions(
     plan.warnings.extend(errors.iter().map(|error| format!("deletions are not listed for all clusters: {error}")));
 }
 
-fn list_removed(differ: &mut Differ<'_>, old: Side<'_, '_>, new: Side<'_, '_>) -> Result<Removed> {
+fn list_removed(differ: &mut Differ<'_>, old: Side<'_, '_>, new: Side<'_, '_>, moved: &BTreeSet<Target>) -> Result<Removed> {
     let mut deleted = Vec::new();
     let mut retained = Vec::new();
     for ((target, _), document) in old.objects {
@@ -62,6 +62,10 @@ fn list_removed(differ: &mut Differ<'_>, old: Side<'_, '_>, new: Side<'_, '_>) -
             continue;
         }
         let object = document.object.clone();
+        if moved.contains(target) {
+            retained.push(RetainedObject { object, reason: "it moves to another rollout".to_owned() });
+            continue;
+        }
         match Retention::of(&object, &manifest.0).or_else(|| Retention::of_dependents(&object, &manifest.0)) {
             Some(reason) => retained.push(RetainedObject { object, reason: reason.to_string() }),
             None => deleted.push(object),
@@ -98,7 +102,7 @@ mod tests {
         let mut payloads = Payloads::new();
         for (revision, manifests) in [("old", old), ("new", json!([same]))] {
             let spec = checkout(&json!({"spec": {"workload": null, "manifests": manifests}})).spec;
-            let full = FullPayload { payload: crds::Payload::from_spec(&spec).unwrap(), manifests: spec.manifests };
+            let full = FullPayload { payload: crds::Payload::from_spec(&spec).unwrap(), manifests: spec.manifests.to_vec() };
             payloads.insert(Revision(revision.into()), (Arc::new(full), None));
         }
         let version = |revision: &str| ContentVersion::Manifests {
@@ -109,7 +113,7 @@ mod tests {
         };
         let members = [("behind", Some("old")), ("current", Some("new")), ("added", None), ("unknown", Some("lost"))];
         let transitions = members.map(|(member, before)| {
-            (Transition { before: before.map(version), after: Some(version("new")), note: None }, vec![member.into()])
+            (Transition { before: before.map(version), after: Some(version("new")), moved: [].into(), note: None }, vec![member.into()])
         });
         let mut plan = PlanResponse::default();
         add_deletions(&transitions.into(), &payloads, &mut plan);

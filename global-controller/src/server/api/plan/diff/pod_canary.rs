@@ -177,7 +177,7 @@ mod tests {
         let mut payloads = Payloads::new();
         let mut store = |name: &str, manifests: &[Value]| {
             let spec = checkout(&json!({"spec": {"workload": null, "manifests": manifests}})).spec;
-            let full = FullPayload { payload: Payload::from_spec(&spec)?, manifests: spec.manifests };
+            let full = FullPayload { payload: Payload::from_spec(&spec)?, manifests: spec.manifests.to_vec() };
             let revision = Revision(name.into());
             payloads.insert(revision.clone(), (Arc::new(full), None));
             Some(ContentVersion::Manifests {
@@ -187,7 +187,7 @@ mod tests {
                 variables: BTreeMap::new(),
             })
         };
-        let transition = Transition { before: store("old", old), after: store("new", new), note: None };
+        let transition = Transition { before: store("old", old), after: store("new", new), moved: [].into(), note: None };
         let step = json!({"number": 1, "weight": 10, "members": 1, "adds": ["canary"], "pods": 1, "maxConcurrency": 1,
                           "maxFailures": 0, "maxUnreachable": 0, "pauseSeconds": 0});
         let mut plan = PlanResponse { steps: vec![serde_json::from_value(step).unwrap()], ..PlanResponse::default() };
