@@ -181,3 +181,25 @@ fn rule_66_unread_annotation_on_every_member_affects_no_rollout() {
         assert_eq!(tracker.affected_rollouts(&caches, &bus::DirtySet::default()).len(), expected, "{key}");
     }
 }
+
+#[test]
+fn rule_07_rollout_sees_which_other_rollout_wants_an_object_that_it_has_dropped() {
+    let caches = caches(&member_names(1));
+    let with_config_map = |name: &str, object: &str| {
+        let mut rollout = rollout(name, 2020, &Value::Null);
+        let manifest = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "shop", "name": object}});
+        rollout.spec.manifests = vec![crds::Manifest(manifest)].into();
+        rollout
+    };
+    let claims = json!({"uid": "old", "rollout": "old", "groups": [[["ConfigMap/shop/moved"], ["m000"]]]});
+    commit(&caches, vec![put(keys::claims("old"), &claims).unwrap()]);
+    let recipients_after = |name, object| {
+        caches.hub.update(|hub| hub.populate(vec![with_config_map(name, object)], &[]));
+        let claims = caches.snapshot("old", &caches.member_facts()).inputs.claims;
+        claims.recipients.iter().map(|one| one.rollout.to_string()).collect::<Vec<_>>()
+    };
+    assert_eq!(recipients_after("old", "moved"), [""; 0]);
+    assert_eq!(recipients_after("new", "moved"), [""; 0], "both specs have the object");
+    assert_eq!(recipients_after("old", "other"), ["new"]);
+    assert_eq!(recipients_after("new", "unrelated"), [""; 0]);
+}
