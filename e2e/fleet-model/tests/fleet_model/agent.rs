@@ -214,7 +214,7 @@ async fn sync(applier: &Applier, mut assignment: Assignment) -> Result<Pass, Err
         assignment.finished_jobs = std::mem::take(&mut objects.finished_jobs);
         let listed = assignment.spec.manifests.iter().flat_map(|manifests| &manifests.workloads);
         let footprint = objects.footprint(&assignment).with_listed(listed);
-        (footprint, Some(Box::pin(applier.sync_manifests(&assignment, objects)).await?))
+        (footprint, Some(Box::pin(applier.sync_with_moves(&assignment, objects)).await?))
     };
     let Some(SyncResult { mut assessment, rollback_checked, requeue_at, error }) = result else {
         return Ok(Pass { requeue_at: Some(Instant::now()), ..Pass::default() });

@@ -176,6 +176,7 @@ mod tests {
     fn plan_change(member: &str, old: &[Value], new: &[Value]) -> PlanResponse {
         let mut payloads = Payloads::new();
         let mut store = |name: &str, manifests: &[Value]| {
+            let manifests = (!manifests.is_empty()).then_some(manifests);
             let spec = checkout(&json!({"spec": {"workload": null, "manifests": manifests}})).spec;
             let full = FullPayload { payload: Payload::from_spec(&spec)?, manifests: spec.manifests.to_vec() };
             let revision = Revision(name.into());
