@@ -11,8 +11,8 @@ use super::duration::{deadline_schema, duration_schema, min_ready_schema};
 use super::payload::substitution::variables_schema;
 use super::payload::{Content, OnNewRevision, Payload};
 use crate::{
-    Analysis, Artifact, ClusterScopeRolloutStatus, ClusterSelector, HealthCheckExpr, InlineManifests, IntOrPercent, Manifests,
-    Override, RevisionInfo, Seconds, Stage, Variant, Workload, short_sha256,
+    Analysis, Artifact, ClusterScopeRolloutStatus, ClusterSelector, HealthCheckExpr, InlineManifests, IntOrPercent,
+    Manifests, Override, RevisionInfo, Seconds, Stage, Variant, Workload, short_sha256,
 };
 
 /// The desired state of a rollout: the change, the target clusters and the rollout strategy.

@@ -25,7 +25,12 @@ fn deployment(name: &str) -> Value {
 /// Returns a rollout of these Deployments on both members.
 fn rollout(name: &str, deployments: &[&str], strategy: &str) -> String {
     let manifests: Vec<Value> = deployments.iter().map(|name| deployment(name)).collect();
-    rollout_of(name, &format!("targetClusters: [{EAST}, {WEST}]"), &format!("manifests: {}", json!(manifests)), strategy)
+    rollout_of(
+        name,
+        &format!("targetClusters: [{EAST}, {WEST}]"),
+        &format!("manifests: {}", json!(manifests)),
+        strategy,
+    )
 }
 
 async fn release(playground: &Playground, name: &str, deployments: &[&str], run: i64) {
@@ -45,8 +50,10 @@ async fn list_pods(playground: &Playground, name: &str) -> BTreeSet<String> {
 
 /// Waits until a Deployment has the label of a rollout. An empty name waits for its deletion.
 async fn wait_for_owner(playground: &Playground, member: &str, name: &str, rollout: &str) {
-    let field = if rollout.is_empty() { "name".to_owned() } else { format!("labels.{}", ROLLOUT_LABEL.replace('.', "\\.")) };
-    let get = ["get", "-n=shop", "deployment", name, "--ignore-not-found", &format!("-o=jsonpath={{.metadata.{field}}}")];
+    let field =
+        if rollout.is_empty() { "name".to_owned() } else { format!("labels.{}", ROLLOUT_LABEL.replace('.', "\\.")) };
+    let get =
+        ["get", "-n=shop", "deployment", name, "--ignore-not-found", &format!("-o=jsonpath={{.metadata.{field}}}")];
     wait_for_output(&member_kubectl(playground, member), &get, rollout).await;
 }
 

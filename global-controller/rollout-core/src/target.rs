@@ -18,8 +18,8 @@ use crate::common::{MemberName, TimeDelta, Timestamp};
 use crate::model::{
     ClusterContent, Inputs, MemberPhase, MemberRecord, RevisionPhase, RolloutState, Run, RunPhase, targets_of,
 };
-use crate::planning::patience::{DELETION_PATIENCE, FIX_PATIENCE, is_fix_waiting};
 use crate::planning::handover::ceded_objects;
+use crate::planning::patience::{DELETION_PATIENCE, FIX_PATIENCE, is_fix_waiting};
 use crate::planning::untested::untested_content;
 
 /// What a member should run.

@@ -187,7 +187,8 @@ fn rule_07_rollout_sees_which_other_rollout_wants_an_object_that_it_has_dropped(
     let caches = caches(&member_names(1));
     let with_config_map = |name: &str, object: &str| {
         let mut rollout = rollout(name, 2020, &Value::Null);
-        let manifest = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "shop", "name": object}});
+        let manifest =
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "shop", "name": object}});
         rollout.spec.manifests = vec![crds::Manifest(manifest)].into();
         rollout
     };

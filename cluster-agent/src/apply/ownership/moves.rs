@@ -14,7 +14,11 @@ use crate::cluster::assignment::Assignment;
 impl Applier {
     /// Runs the next step of a manifest assignment that is not withdrawn. The objects must have been read before the
     /// assignment.
-    pub async fn sync_with_moves(&self, assignment: &Assignment, mut objects: RolloutObjects) -> Result<SyncResult, Error> {
+    pub async fn sync_with_moves(
+        &self,
+        assignment: &Assignment,
+        mut objects: RolloutObjects,
+    ) -> Result<SyncResult, Error> {
         // A damaged assignment or an unreadable state must not pass for a finished handover.
         let may_move = assignment.is_intact && objects.rejection.is_none();
         if may_move {
@@ -34,11 +38,7 @@ impl Applier {
 
     /// Settles the moves before anything else. They change no value, and another rollout waits for them, so they happen with any
     /// intent and in any state of health.
-    async fn sync_moves(
-        &self,
-        assignment: &Assignment,
-        objects: &mut RolloutObjects,
-    ) -> Result<(), SyncError> {
+    async fn sync_moves(&self, assignment: &Assignment, objects: &mut RolloutObjects) -> Result<(), SyncError> {
         let state = &mut objects.stored.state;
         let known = state.objects().chain(state.retained.iter().cloned());
         let moved: BTreeSet<ObjectRef> = known.filter(|object| assignment.hands_over(object)).collect();
@@ -69,7 +69,12 @@ impl Applier {
         Ok(())
     }
 
-    async fn hand_over_moved(&self, assignment: &Assignment, object: &ObjectRef, origin: Origin) -> Result<(), SyncError> {
+    async fn hand_over_moved(
+        &self,
+        assignment: &Assignment,
+        object: &ObjectRef,
+        origin: Origin,
+    ) -> Result<(), SyncError> {
         // The agent never reads a Secret, and owns no field of one.
         if object.is_secret() {
             return Ok(());

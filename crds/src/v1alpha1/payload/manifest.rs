@@ -184,6 +184,7 @@ impl fmt::Display for Manifests {
 
 /// The manifests or fields that are assigned to one cluster. The agent fetches the objects from the hub, and stores them
 /// in its namespace.
+#[allow(clippy::struct_excessive_bools)] // The flags are independent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AssignedManifests {

@@ -90,9 +90,17 @@ pub(super) fn release_unneeded_claims(draft: &mut Draft<'_>) {
     if let Some(needed) = needed_targets(&draft.state, rollout) {
         // An object that awaits its deferred deletion can still move, which only its claim would reveal.
         let has_deferred = |member: &MemberName| {
-            inputs.reports.get(member).and_then(|one| one.workload.as_ref()).is_some_and(|one| one.has_deferred_deletions)
+            inputs
+                .reports
+                .get(member)
+                .and_then(|one| one.workload.as_ref())
+                .is_some_and(|one| one.has_deferred_deletions)
         };
-        release_claims(draft, |state, member| has_converged(state, member) && !has_deferred(member), |target| !needed.contains(target));
+        release_claims(
+            draft,
+            |state, member| has_converged(state, member) && !has_deferred(member),
+            |target| !needed.contains(target),
+        );
     }
 }
 

@@ -103,7 +103,12 @@ fn next_decision_time(draft: &mut Draft<'_>) -> Option<Timestamp> {
         state.header.prerequisites.as_ref().map(|recorded| recorded.not_before),
     ];
     for run in &state.runs {
-        times.extend([run.phase.ends_at(), run.window_ends_at(), rollback::fallback_deadline(run), prune_delay_end(run)]);
+        times.extend([
+            run.phase.ends_at(),
+            run.window_ends_at(),
+            rollback::fallback_deadline(run),
+            prune_delay_end(run),
+        ]);
         times.push(rollback::yields_to_fix_at(view, run));
         if let Some(pause) = AnalysisRun::of_pause(run) {
             times.extend([Some(pause.grace_ends_at()), Some(pause.yields_at()), pause.next_watchdog_expiry(inputs)]);

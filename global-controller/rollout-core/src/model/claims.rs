@@ -8,7 +8,7 @@ use crds::Content;
 use serde::Serialize;
 
 use crate::common::MemberName;
-use crate::model::{Claim, ClaimTable, RetainedRejections, Recipient, RetainedStates, Rollout, Target};
+use crate::model::{Claim, ClaimTable, Recipient, RetainedRejections, RetainedStates, Rollout, Target};
 
 /// The claims that a decision about one rollout depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

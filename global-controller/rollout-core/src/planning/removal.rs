@@ -138,7 +138,9 @@ impl<'a> MemberObjects<'a> {
 
 /// Returns whether an object runs pods for as long as it exists, or has another controller deploy them.
 fn is_workload(object: &ObjectRef) -> bool {
-    object.serves_requests() || object.is_cron_job() || (object.group(), &*object.kind) == ("argoproj.io", "ApplicationSet")
+    object.serves_requests()
+        || object.is_cron_job()
+        || (object.group(), &*object.kind) == ("argoproj.io", "ApplicationSet")
 }
 
 /// Returns whether objects of this kind often get a new name in each release, which the delay must not slow down. The agent

@@ -35,7 +35,9 @@ fn reason_after(before: &str, after: &str) -> &'static str {
 }
 
 fn object(api_version: &str, kind: &str, name: &str, annotations: &str) -> String {
-    format!("{{apiVersion: {api_version}, kind: {kind}, metadata: {{namespace: shop, name: {name}, annotations: {{{annotations}}}}}}}")
+    format!(
+        "{{apiVersion: {api_version}, kind: {kind}, metadata: {{namespace: shop, name: {name}, annotations: {{{annotations}}}}}}}"
+    )
 }
 
 fn helm_release(name: &str, workload: &str) -> String {

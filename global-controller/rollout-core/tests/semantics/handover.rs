@@ -12,7 +12,8 @@ const SEARCH: &str = "Deployment.apps/shop/search";
 
 /// Returns the manifests of these Deployments.
 pub fn deployments(names: &[&str]) -> Option<String> {
-    let manifest = |name| format!("{{apiVersion: apps/v1, kind: Deployment, metadata: {{namespace: shop, name: {name}}}}}");
+    let manifest =
+        |name| format!("{{apiVersion: apps/v1, kind: Deployment, metadata: {{namespace: shop, name: {name}}}}}");
     Some(format!("[{}]", names.iter().map(manifest).collect::<Vec<_>>().join(", ")))
 }
 

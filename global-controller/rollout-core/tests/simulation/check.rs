@@ -344,7 +344,8 @@ impl Simulation {
             inputs.apply_commands(&observations, crds::Fence { epoch: self.epoch, generation: self.generation + 1 });
         }
         // Likewise, only the committed assignment shows what a member hands over.
-        let hands_over = |spec: &crds::RolloutAssignmentSpec| spec.manifests.iter().any(|all| !all.hand_over.is_empty());
+        let hands_over =
+            |spec: &crds::RolloutAssignmentSpec| spec.manifests.iter().any(|all| !all.hand_over.is_empty());
         let is_handover = |command: &&Command| matches!(command, Command::Assign { member, spec } if hands_over(spec) || inputs.assignments.get(member).is_some_and(hands_over));
         let handovers: Vec<_> = decision.commands.iter().filter(is_handover).cloned().collect();
         inputs.apply_commands(&handovers, crds::Fence { epoch: self.epoch, generation: self.generation + 1 });

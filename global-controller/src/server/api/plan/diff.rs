@@ -260,7 +260,8 @@ mod tests {
             let variants = json!([{"name": "staging"}, {"name": "prod"}]);
             let spec =
                 checkout(&json!({"spec": {"workload": null, "manifests": manifests, "variants": variants}})).spec;
-            let full = FullPayload { payload: crds::Payload::from_spec(&spec).unwrap(), manifests: spec.manifests.to_vec() };
+            let full =
+                FullPayload { payload: crds::Payload::from_spec(&spec).unwrap(), manifests: spec.manifests.to_vec() };
             payloads.insert(Revision(revision.into()), (Arc::new(full), None));
         }
         let side = |revision: &str, variant: &str| ContentVersion::Manifests {
@@ -271,8 +272,12 @@ mod tests {
         };
         let members = [("staging", "staging", "staging"), ("prod", "prod", "prod"), ("relabeled", "staging", "prod")];
         let transitions = members.map(|(member, before, after)| {
-            let transition =
-                Transition { before: Some(side("old", before)), after: Some(side("new", after)), moved: [].into(), note: None };
+            let transition = Transition {
+                before: Some(side("old", before)),
+                after: Some(side("new", after)),
+                moved: [].into(),
+                note: None,
+            };
             (transition, vec![member.into()])
         });
         let diffs = compute_diffs(transitions.into(), &payloads);

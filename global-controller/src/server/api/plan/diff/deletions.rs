@@ -49,7 +49,12 @@ pub(in crate::server::api::plan) fn add_deletions(
     plan.warnings.extend(errors.iter().map(|error| format!("deletions are not listed for all clusters: {error}")));
 }
 
-fn list_removed(differ: &mut Differ<'_>, old: Side<'_, '_>, new: Side<'_, '_>, moved: &BTreeSet<Target>) -> Result<Removed> {
+fn list_removed(
+    differ: &mut Differ<'_>,
+    old: Side<'_, '_>,
+    new: Side<'_, '_>,
+    moved: &BTreeSet<Target>,
+) -> Result<Removed> {
     let mut deleted = Vec::new();
     let mut retained = Vec::new();
     for ((target, _), document) in old.objects {
@@ -102,7 +107,8 @@ mod tests {
         let mut payloads = Payloads::new();
         for (revision, manifests) in [("old", old), ("new", json!([same]))] {
             let spec = checkout(&json!({"spec": {"workload": null, "manifests": manifests}})).spec;
-            let full = FullPayload { payload: crds::Payload::from_spec(&spec).unwrap(), manifests: spec.manifests.to_vec() };
+            let full =
+                FullPayload { payload: crds::Payload::from_spec(&spec).unwrap(), manifests: spec.manifests.to_vec() };
             payloads.insert(Revision(revision.into()), (Arc::new(full), None));
         }
         let version = |revision: &str| ContentVersion::Manifests {
@@ -113,7 +119,10 @@ mod tests {
         };
         let members = [("behind", Some("old")), ("current", Some("new")), ("added", None), ("unknown", Some("lost"))];
         let transitions = members.map(|(member, before)| {
-            (Transition { before: before.map(version), after: Some(version("new")), moved: [].into(), note: None }, vec![member.into()])
+            (
+                Transition { before: before.map(version), after: Some(version("new")), moved: [].into(), note: None },
+                vec![member.into()],
+            )
         });
         let mut plan = PlanResponse::default();
         add_deletions(&transitions.into(), &payloads, &mut plan);

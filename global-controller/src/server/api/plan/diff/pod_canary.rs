@@ -188,7 +188,8 @@ mod tests {
                 variables: BTreeMap::new(),
             })
         };
-        let transition = Transition { before: store("old", old), after: store("new", new), moved: [].into(), note: None };
+        let transition =
+            Transition { before: store("old", old), after: store("new", new), moved: [].into(), note: None };
         let step = json!({"number": 1, "weight": 10, "members": 1, "adds": ["canary"], "pods": 1, "maxConcurrency": 1,
                           "maxFailures": 0, "maxUnreachable": 0, "pauseSeconds": 0});
         let mut plan = PlanResponse { steps: vec![serde_json::from_value(step).unwrap()], ..PlanResponse::default() };
