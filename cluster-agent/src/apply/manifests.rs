@@ -184,7 +184,7 @@ impl Applier {
                 None,
             ));
         }
-        Box::pin(self.reject_cut_offs(ctx)).await?;
+        Box::pin(self.preflight_services(ctx)).await?;
         // Nothing has been changed yet, so no deadline applies.
         if assignment.spec.intent == Intent::Observe
             && let Some(rejection) = ctx.dry_runs.blocking_rejection()

@@ -3,7 +3,7 @@
 use crds::{Phase, ReportOutcome};
 use serde_json::{Value, json};
 
-use crate::common::pods::{PodView, Pods, workload};
+use crate::common::pods::{PodView, Pods, apply_objects, workload};
 use crate::common::shared::{self, Group};
 use crate::common::{EAST, apply, assignment, rollout_of, wait_for_approval};
 use crate::hooks::{Release, object};
@@ -122,5 +122,51 @@ fn rule_28_update_that_would_leave_a_service_without_pods_is_rejected() {
         release.apply(&[installed[0].clone(), revision("web", "v2", 8080).remove(1)], "").await;
         release.wait_for_report(ReportOutcome::Rejected, "no pod would match app=web,version=v1").await;
         assert_eq!(release.get("deployment/web", ".metadata.generation").await, "1");
+    });
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn rule_28_conflict_in_the_final_selector_is_found_before_any_change() {
+    ENDPOINTS.run(async |playground| {
+        let release = Release { playground, name: "endpoints-conflict" };
+        release.roll_out(&revision("web", "v1", 8080), 1, Phase::Succeeded).await;
+        let selector = json!({"spec": {"selector": {"app": "web", "version": "v1"}}});
+        let mut shared = object("v1", "Service", "web", selector);
+        shared["metadata"]["namespace"] = json!(release.name);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, shared.to_string()).unwrap();
+        release.kubectl(&["apply", "--server-side", "--field-manager=mesh", "-f", file.path().to_str().unwrap()]).await;
+
+        let mut next = revision("web", "v1", 8080);
+        next[0]["spec"]["selector"]["part"] = json!("web");
+        next[1]["spec"]["template"]["metadata"]["labels"]["part"] = json!("web");
+        release.apply(&next, "").await;
+        release.wait_for_report(ReportOutcome::Rejected, "mesh").await;
+        assert_eq!(release.get("deployment/web", ".metadata.generation").await, "1");
+    });
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn rule_28_takeover_ends_with_the_manifest_of_its_service() {
+    ENDPOINTS.run(async |playground| {
+        let release = Release { playground, name: "endpoints-takeover" };
+        release.kubectl(&["create", "namespace", release.name]).await;
+        let mut installed = revision("web", "v1", 8080);
+        for object in &mut installed {
+            object["metadata"]["namespace"] = json!(release.name);
+        }
+        apply_objects(playground, EAST, &installed).await;
+        release.wait_for("deployment/web", ".status.availableReplicas", "2").await;
+
+        let mut next = revision("web", "v2", 80);
+        next[0]["spec"]["ports"] = json!([{"port": 80}]);
+        release.apply(&next, "forceConflicts: true").await;
+        release.wait_for_run(1, Phase::Succeeded).await;
+        assert_service(&release, &json!({"app": "web", "version": "v2"}), "80").await;
+        playground.plugin().ok(&["rollback", release.name, "--uninstall", "--reason", "test"]).await.unwrap();
+        release.wait_for_run(1, Phase::RolledBack).await;
+        assert_service(&release, &json!({"app": "web", "version": "v1"}), "8080").await;
     });
 }

@@ -13,8 +13,10 @@ use crate::apply::{Applier, SyncContext};
 use crate::cluster::{pods, watch_scopes};
 
 impl Applier {
-    /// Rejects an update after which a Service would have no endpoints. Only the cluster knows the pods outside the payload.
-    pub(super) async fn reject_cut_offs(&self, ctx: &mut SyncContext<'_>) -> Result<(), Error> {
+    /// Rejects an update whose Services could not get their final state, or would then have no endpoints. Only the cluster
+    /// knows the pods outside the payload.
+    pub(super) async fn preflight_services(&self, ctx: &mut SyncContext<'_>) -> Result<(), Error> {
+        self.dry_run_finals(ctx).await?;
         for cut_off in &ctx.transition.cut_offs {
             watch_scopes::mark_unwatched();
             let labels =
@@ -29,6 +31,26 @@ impl Applier {
                 Ok(endpoints) if !endpoints.is_empty() => {}
                 _ => ctx.dry_runs.rejected.push(cut_off.describe()),
             }
+        }
+        Ok(())
+    }
+
+    /// Dry-runs the final state before an update begins. Otherwise a conflict would show only once all pods are replaced.
+    async fn dry_run_finals(&self, ctx: &mut SyncContext<'_>) -> Result<(), Error> {
+        if ctx.transition.finals.is_empty() || ctx.desired.is_rollback || ctx.has_started() {
+            return Ok(());
+        }
+        let intermediate = ctx.desired.objects.clone();
+        for target in &mut ctx.desired.objects {
+            if let Some(last) = ctx.transition.finals.iter().find(|last| last.object == target.object) {
+                target.clone_from(last);
+            }
+        }
+        let dry_runs = self.dry_run_all(ctx).await;
+        ctx.desired.objects = intermediate;
+        let dry_runs = dry_runs?;
+        if dry_runs.blocking_rejection().is_some() {
+            ctx.dry_runs = dry_runs;
         }
         Ok(())
     }
