@@ -11,8 +11,8 @@ use crds::{
 };
 use rollout_core::{
     ActionInfo, Claims, Command, Contender, Decider, DesiredState, GateSettings, HubInfo, Inputs, MemberInfo,
-    MemberMap, Reachability, ReceivedAlerts, Rollout, RolloutState, RunNumber, Samples, SpecHash, Summary, Timestamp,
-    live_targets, reserved_by_older, summarize, targets,
+    MemberMap, Reachability, ReceivedAlerts, Recipient, Rollout, RolloutState, RunNumber, Samples, SpecHash, Summary,
+    Timestamp, dropped_targets, live_targets, reserved_by_older, summarize, targets,
 };
 use serde_json::json;
 
@@ -266,6 +266,18 @@ impl Hub {
         }
     }
 
+    fn find_recipients(&self, rollout: &HubRollout) -> Vec<Recipient> {
+        let claimed = self.claims.held_by(&rollout.spec.uid).flat_map(|(_, targets)| targets);
+        let dropped = dropped_targets(&rollout.spec, &rollout.state, claimed);
+        let mut recipients = Vec::new();
+        for other in self.rollouts.iter().filter(|other| !other.is_deleted && other.name != rollout.name) {
+            let objects = targets(&other.spec).into_iter().filter(|target| dropped.contains(target)).collect();
+            recipients.push(Recipient { rollout: other.name.into(), objects, spec: Some(Arc::clone(&other.spec)) });
+        }
+        recipients.retain(|recipient| !recipient.objects.is_empty());
+        recipients
+    }
+
     /// Returns the claims that the controller's caches would pass to a decision.
     fn claims_for(&self, rollout: &HubRollout) -> Claims {
         let mut claims = Claims { held: self.claims.held.clone(), ..Claims::default() };
@@ -276,7 +288,9 @@ impl Hub {
         claims.retained =
             self.claims.retained.for_targets(&[targets(&rollout.spec), live_targets(&rollout.state)].concat());
         claims.rejections = self.claims.rejections.for_targets(&targets(&rollout.spec));
-        //RECIPIENTS
+        if !self.hides_recipients {
+            claims.recipients = self.find_recipients(rollout);
+        }
         if !has_started(rollout) {
             let others = self.rollouts.iter().filter(|other| !other.is_deleted && other.name != rollout.name);
             let contenders: Vec<_> =

@@ -98,6 +98,8 @@ pub struct Oracle {
 struct RolloutRecord {
     /// The revisions that were accepted and not rolled back, oldest first.
     accepted: Vec<Accepted>,
+    /// The revision that the current object has accepted. A recreated rollout starts without one.
+    current: Option<Revision>,
     quarantined: BTreeSet<Revision>,
     /// When a run was last stopped, by a user or by a failure.
     stopped_at: Option<i64>,
@@ -130,6 +132,15 @@ struct MemberRecord {
     was_undone: bool,
     /// The builds that were left here on purpose, or while the hub had no say.
     abandoned: BTreeSet<Build>,
+    /// Whether a pod canary may have been left here in the same way.
+    may_be_frozen: bool,
+}
+
+impl MemberRecord {
+    fn abandon(&mut self, member: &Member) {
+        self.abandoned.extend(app_pods(member).map(|pod| pod.build));
+        self.may_be_frozen = true;
+    }
 }
 
 fn app_pods(member: &Member) -> impl Iterator<Item = &Pod> {
@@ -153,9 +164,12 @@ impl Oracle {
             for revision in revisions.quarantined() {
                 if record.quarantined.insert(revision.clone()) {
                     record.stopped_at = Some(world.hub.now);
-                    record.accepted.retain(|accepted| accepted.revision != *revision);
+                    if record.current.as_ref() == Some(revision) && record.accepted.len() > 1 {
+                        record.accepted.pop();
+                    }
                 }
             }
+            record.current = rollout.state.accepted_revision().cloned();
             let Some(revision) = rollout.state.accepted_revision() else { continue };
             if record.accepted.last().is_some_and(|last| last.revision == *revision) {
                 continue;
@@ -209,7 +223,7 @@ impl Oracle {
             record
                 .abandoned
                 .extend(assigned.and_then(|payload| Some(world.registry.pull(&payload.app.as_ref()?.image()))));
-            record.abandoned.extend(app_pods(member).map(|pod| pod.build));
+            record.abandon(member);
         }
     }
 
@@ -228,7 +242,7 @@ impl Oracle {
         record.undone = None;
         let is_assigned = world.hub.find(MAIN).is_some_and(|rollout| rollout.assignments.get(member.name).is_some());
         if !is_assigned || !member.is_planned() {
-            record.abandoned.extend(app_pods(member).map(|pod| pod.build));
+            record.abandon(member);
         }
     }
 
@@ -255,6 +269,7 @@ impl Oracle {
                     .is_some_and(|rollout| !rollout.is_deleted && *rollout.revision() == spec.revision);
             self.members[index].undone = is_managed.then_some(current);
             self.members[index].was_undone = true;
+            self.members[index].failing = None;
         }
         is_undo
     }

@@ -20,12 +20,20 @@ impl Oracle {
         }
         let is_gone = world.hub.rollouts.iter().all(|rollout| rollout.name != MAIN);
         for (index, member) in world.members.iter().enumerate() {
-            let is_released = is_gone || member.registration == Registration::Deleted;
-            if is_released && member.is_connected && self.members[index].abandoned.is_empty() && !self.has_broken_builds
-            {
+            let is_deleted = is_gone || member.registration == Registration::Deleted;
+            if is_deleted && (!member.is_connected || self.has_broken_builds) {
+                // No rollback can reach the member, or finish there.
+                self.members[index].abandon(member);
+            } else if is_deleted {
                 self.check_released(world, index)?;
-            } else if is_released {
-                // Nobody can reach the member, so what it runs becomes its previous state.
+            }
+            let is_assigned = world
+                .hub
+                .rollouts
+                .iter()
+                .any(|rollout| rollout.name == MAIN && rollout.assignments.get(member.name).is_some());
+            if !is_assigned && (is_gone || !member.is_planned()) {
+                // The rejection of a revision no longer reaches this member.
                 self.members[index].abandoned.extend(app_pods(member).map(|pod| pod.build));
             }
         }
@@ -66,7 +74,7 @@ impl Oracle {
         })?;
         member.cluster.list("deployments").iter().try_for_each(|(key, deployment)| {
             let is_frozen = !deployment["spec"]["minReadySeconds"].is_null() || deployment["spec"]["paused"] == true;
-            require(!is_frozen, Fault::WorkloadFrozen, || {
+            require(!is_frozen || self.members[index].may_be_frozen, Fault::WorkloadFrozen, || {
                 format!("{} was released, and {key} cannot be updated", member.name)
             })
         })
