@@ -103,6 +103,8 @@ struct RolloutRecord {
     quarantined: BTreeSet<Revision>,
     /// When a run was last stopped, by a user or by a failure.
     stopped_at: Option<i64>,
+    /// When a user last aborted a run. Only that must stop a hook.
+    aborted_at: Option<i64>,
     /// Whether a user has resumed the rollout since its latest verdict.
     is_confirmed: bool,
     /// Whether a spec has ever lacked the application.
@@ -201,6 +203,9 @@ impl Oracle {
 
     pub fn record_action(&mut self, rollout: &'static str, action: ActionKind, now: i64) {
         let record = self.rollouts.entry(rollout).or_default();
+        if action == ActionKind::Abort {
+            record.aborted_at = Some(now);
+        }
         match action {
             ActionKind::Resume => record.is_confirmed = true,
             ActionKind::Retry => {

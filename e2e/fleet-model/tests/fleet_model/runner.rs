@@ -10,7 +10,7 @@ use crate::oracle::{Fault, Verdict, Violation};
 use crate::scenario::{Event, Scenario, Setup, generate};
 
 /// The number of scenarios that are shrunk and traced for each kind of fault.
-const EXAMPLES: usize = 4;
+const EXAMPLES: usize = 3;
 /// The number of lines at the end of a trace that a report shows.
 const TRACE_LINES: usize = 60;
 

@@ -7,7 +7,7 @@ use super::{Fault, Oracle, Verdict, World, app_pods, require};
 use crate::cluster::pods::Pod;
 use crate::hub::{HubRollout, MAIN};
 use crate::member::{Member, Registration};
-use crate::payload::Payload;
+use crate::payload::{DEADLINE, Payload};
 
 impl Oracle {
     pub fn check_status(&mut self, world: World<'_>) -> Verdict {
@@ -55,11 +55,15 @@ impl Oracle {
             require(pod.is_none(), Fault::RejectedBuildRuns, || {
                 format!("the phase is RolledBack, and {} runs build {}", member.name, pod.unwrap().build)
             })?;
-            let stopped_at = self.rollouts[MAIN].stopped_at;
-            let runs_hook =
-                member.cluster.pods.iter().any(|pod| pod.is_running_hook() && Some(pod.started_at) <= stopped_at);
+            // A hook that has missed its deadline stays for its logs.
+            let was_aborted = |pod: &Pod| {
+                self.rollouts[MAIN]
+                    .aborted_at
+                    .is_some_and(|at| (pod.started_at..pod.started_at + DEADLINE).contains(&at))
+            };
+            let runs_hook = member.cluster.pods.iter().any(|pod| pod.is_running_hook() && was_aborted(pod));
             require(!runs_hook || self.is_disturbed, Fault::HookNotStopped, || {
-                format!("the phase is RolledBack, and a hook still runs on {}", member.name)
+                format!("the phase is RolledBack, and an aborted hook still runs on {}", member.name)
             })?;
         }
         Ok(())
