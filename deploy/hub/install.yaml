@@ -920,6 +920,36 @@ metadata:
     app.kubernetes.io/name: global-controller
     app.kubernetes.io/part-of: rollout
     app.kubernetes.io/version: 0.1.0
+  name: global-controller-orphan
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: has(oldObject.metadata.deletionTimestamp) && has(oldObject.metadata.finalizers) && 'orphan' in oldObject.metadata.finalizers
+    name: being-orphaned
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - rollout.example.com
+      apiVersions:
+      - '*'
+      operations:
+      - UPDATE
+      resources:
+      - clusterscoperollouts
+      - memberclusters
+      scope: '*'
+  validations:
+  - expression: '!has(object.metadata.finalizers) || ''orphan'' in object.metadata.finalizers || !(''rollout.example.com/withdraw'' in object.metadata.finalizers)'
+    message: the finalizer orphan must stay until the controller has removed rollout.example.com/withdraw
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: global-controller-payload-secrets
 spec:
   failurePolicy: Fail
@@ -1032,14 +1062,16 @@ spec:
     messageExpression: variables.denial + 'all namespaces and kinds, because the rollout has more than 16 scopes'
     reason: Forbidden
   variables:
-  - expression: '(has(object.spec.workload) ? [object.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? object.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(object.spec.artifact) && has(object.spec.artifact.namespaces) ? object.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(object.spec.artifact) && has(object.spec.artifact.kinds) ? object.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
-    name: newPayloadScopes
-  - expression: 'object == null ? [] : variables.newPayloadScopes.size() > 0 ? variables.newPayloadScopes : [''namespaces/'' + (has(object.metadata.annotations) && ''rollout.example.com/namespace'' in object.metadata.annotations ? object.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
-    name: newScopes
+  - expression: 'oldObject == null || !has(oldObject.status) || !has(oldObject.status.retiredScopes) ? [] : (has(oldObject.status.retiredScopes.namespaces) ? oldObject.status.retiredScopes.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.status.retiredScopes.kinds) ? oldObject.status.retiredScopes.kinds : []).map(item, ''kinds/'' + item)'
+    name: retiredScopes
   - expression: '(has(oldObject.spec.workload) ? [oldObject.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(oldObject.spec.manifests) ? oldObject.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(oldObject.spec.manifests) ? dyn(oldObject.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(oldObject.spec.manifests) ? dyn(oldObject.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(oldObject.spec.artifact) && has(oldObject.spec.artifact.namespaces) ? oldObject.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.spec.artifact) && has(oldObject.spec.artifact.kinds) ? oldObject.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
     name: oldPayloadScopes
-  - expression: 'oldObject == null ? [] : variables.oldPayloadScopes.size() > 0 ? variables.oldPayloadScopes : [''namespaces/'' + (has(oldObject.metadata.annotations) && ''rollout.example.com/namespace'' in oldObject.metadata.annotations ? oldObject.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
+  - expression: 'oldObject == null ? [] : variables.oldPayloadScopes.size() > 0 ? variables.oldPayloadScopes : variables.retiredScopes.size() > 0 ? variables.retiredScopes : [''namespaces/'' + (has(oldObject.metadata.annotations) && ''rollout.example.com/namespace'' in oldObject.metadata.annotations ? oldObject.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
     name: oldScopes
+  - expression: '(has(object.spec.workload) ? [object.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? object.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(object.spec.artifact) && has(object.spec.artifact.namespaces) ? object.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(object.spec.artifact) && has(object.spec.artifact.kinds) ? object.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
+    name: newPayloadScopes
+  - expression: 'object == null ? [] : variables.newPayloadScopes.size() > 0 ? variables.newPayloadScopes : variables.retiredScopes.size() > 0 ? variables.retiredScopes : oldObject != null && has(object.spec.manifests) && variables.oldPayloadScopes.size() > 0 && has(oldObject.status) && has(oldObject.status.run) && oldObject.status.run > 0 ? [] : [''namespaces/'' + (has(object.metadata.annotations) && ''rollout.example.com/namespace'' in object.metadata.annotations ? object.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
+    name: newScopes
   - expression: variables.newScopes + variables.oldScopes
     name: scopes
   - expression: variables.scopes
@@ -1364,14 +1396,16 @@ spec:
     name: orderUnchanged
   - expression: '!has(object.metadata.ownerReferences) || (has(oldObject.metadata.ownerReferences) && object.metadata.ownerReferences.all(owner, owner in oldObject.metadata.ownerReferences))'
     name: noOwnerAdded
-  - expression: '(has(object.spec.workload) ? [object.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? object.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(object.spec.artifact) && has(object.spec.artifact.namespaces) ? object.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(object.spec.artifact) && has(object.spec.artifact.kinds) ? object.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
-    name: newPayloadScopes
-  - expression: 'object == null ? [] : variables.newPayloadScopes.size() > 0 ? variables.newPayloadScopes : [''namespaces/'' + (has(object.metadata.annotations) && ''rollout.example.com/namespace'' in object.metadata.annotations ? object.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
-    name: newScopes
+  - expression: 'oldObject == null || !has(oldObject.status) || !has(oldObject.status.retiredScopes) ? [] : (has(oldObject.status.retiredScopes.namespaces) ? oldObject.status.retiredScopes.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.status.retiredScopes.kinds) ? oldObject.status.retiredScopes.kinds : []).map(item, ''kinds/'' + item)'
+    name: retiredScopes
   - expression: '(has(oldObject.spec.workload) ? [oldObject.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(oldObject.spec.manifests) ? oldObject.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(oldObject.spec.manifests) ? dyn(oldObject.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(oldObject.spec.manifests) ? dyn(oldObject.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(oldObject.spec.artifact) && has(oldObject.spec.artifact.namespaces) ? oldObject.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.spec.artifact) && has(oldObject.spec.artifact.kinds) ? oldObject.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
     name: oldPayloadScopes
-  - expression: 'oldObject == null ? [] : variables.oldPayloadScopes.size() > 0 ? variables.oldPayloadScopes : [''namespaces/'' + (has(oldObject.metadata.annotations) && ''rollout.example.com/namespace'' in oldObject.metadata.annotations ? oldObject.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
+  - expression: 'oldObject == null ? [] : variables.oldPayloadScopes.size() > 0 ? variables.oldPayloadScopes : variables.retiredScopes.size() > 0 ? variables.retiredScopes : [''namespaces/'' + (has(oldObject.metadata.annotations) && ''rollout.example.com/namespace'' in oldObject.metadata.annotations ? oldObject.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
     name: oldScopes
+  - expression: '(has(object.spec.workload) ? [object.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? object.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(object.spec.artifact) && has(object.spec.artifact.namespaces) ? object.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(object.spec.artifact) && has(object.spec.artifact.kinds) ? object.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
+    name: newPayloadScopes
+  - expression: 'object == null ? [] : variables.newPayloadScopes.size() > 0 ? variables.newPayloadScopes : variables.retiredScopes.size() > 0 ? variables.retiredScopes : oldObject != null && has(object.spec.manifests) && variables.oldPayloadScopes.size() > 0 && has(oldObject.status) && has(oldObject.status.run) && oldObject.status.run > 0 ? [] : [''namespaces/'' + (has(object.metadata.annotations) && ''rollout.example.com/namespace'' in object.metadata.annotations ? object.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
+    name: newScopes
   - expression: variables.newScopes + variables.oldScopes
     name: scopes
   - expression: variables.oldScopes.all(scope, scope == 'namespaces/*' || scope in variables.newScopes)
@@ -1601,6 +1635,19 @@ metadata:
   name: global-controller-rollout-author
 spec:
   policyName: global-controller-rollout-author
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: global-controller-orphan
+spec:
+  policyName: global-controller-orphan
   validationActions:
   - Deny
 ---

@@ -25,6 +25,7 @@ rules:
   - rollout.example.com
   resources:
   - clusterscoperollouts
+  - memberclusters
   verbs:
   - get
   - list

@@ -73,7 +73,8 @@ impl Recorder<'_> {
         // A rollback must also remove the fields that only a recreated object has.
         let mut altered =
             before.as_ref().map_or_else(|| own_fields.clone(), |before| FieldSet::difference(before, &applied));
-        let last_apply = state.entry(object).filter(|entry| entry.manifest_hash.as_ref() == Some(&target.manifest_hash));
+        let last_apply =
+            state.entry(object).filter(|entry| entry.manifest_hash.as_ref() == Some(&target.manifest_hash));
         let removed = if target.fields.is_none() {
             let earlier = last_apply.and_then(|entry| entry.removed.as_ref());
             let changed = before.as_ref().map(|before| altered.changed_paths(before, &applied)).unwrap_or_default();

@@ -7,6 +7,7 @@ use crate::common::{MemberName, format};
 use crate::holds::cleanup::{find_run_to_clean_up, find_wave};
 use crate::holds::may_observe;
 use crate::model::EventKind;
+use crate::progress::category::Category;
 use crate::progress::cleanup::Cleanup;
 use crate::progress::tally::Group;
 use crate::progress::view::RunView;
@@ -17,7 +18,7 @@ pub(super) fn assign_deletions(draft: &mut Draft<'_>) {
         return;
     }
     let Some(view) = find_run_to_clean_up(draft.view()) else { return };
-    if !may_observe(view).is_ok_and(|rollout| !rollout.paused) {
+    if !may_observe(view).is_ok_and(|rollout| !rollout.paused) || view.count(Category::AwaitingHeartbeat) > 0 {
         return;
     }
     let mut members = next_members(view);

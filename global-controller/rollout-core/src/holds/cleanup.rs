@@ -7,11 +7,15 @@ use crate::progress::view::{RolloutView, RunView};
 use crate::waiting::WaitingOn;
 
 /// Returns the accepted run if it has deletions left, and nothing but a user can still reject it.
+///
+/// A later revision may have the objects again, and the members that it has reached no longer report them.
 pub(crate) fn find_run_to_clean_up(view: RolloutView<'_>) -> Option<RunView<'_>> {
     let state = view.state;
     let run = state.accepted_run().filter(|run| view.tally.count(Group::Cleanup(run.id, Cleanup::Due)) > 0)?;
     let is_final = run.window_ends_at().is_none() && state.runs.iter().all(Run::is_finished);
-    is_final.then(|| view.of(run))
+    let is_latest = run.number == state.header.runs_started
+        && view.inputs.desired.rollout().is_some_and(|rollout| rollout.revision() == Some(&run.revision));
+    (is_final && is_latest).then(|| view.of(run))
 }
 
 /// Returns the index of the first stage with deletions left, and how many more of its members the current wave has.

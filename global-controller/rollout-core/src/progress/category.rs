@@ -140,7 +140,7 @@ pub(super) fn assess_progress(member: &Member<'_>, target: MemberTarget<'_>) -> 
         || (inputs.is_unreachable(name) && !is_suspect)
         || member.has_failed_in(run);
     let stage = inputs.stage_of(run, name, record);
-    let (cleanup, cleanup_due) = assess_cleanup(member, run, stage, category);
+    let (cleanup, cleanup_due) = assess_cleanup(member, run, stage);
     let progress = Progress {
         run: run.id,
         stage,

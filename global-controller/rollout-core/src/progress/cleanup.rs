@@ -2,13 +2,12 @@
 
 use crds::Intent;
 
-use super::category::Category;
 use crate::common::{TimeDelta, Timestamp};
 use crate::model::{MemberPhase, Run};
 use crate::planning::policy::{next_policy_edge, policy_block};
 use crate::target::Member;
 
-/// Where an available member stands with the deferred deletions of the accepted revision.
+/// Where a member stands with the deferred deletions of the accepted revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cleanup {
     /// The member is healthy, and has objects to delete.
@@ -20,31 +19,29 @@ pub(crate) enum Cleanup {
 }
 
 /// Returns the state of a member in `run`, and the time at which it changes without new input.
-pub(super) fn assess_cleanup(
-    member: &Member<'_>,
-    run: &Run,
-    stage: usize,
-    category: Category,
-) -> (Option<Cleanup>, Option<Timestamp>) {
+pub(super) fn assess_cleanup(member: &Member<'_>, run: &Run, stage: usize) -> (Option<Cleanup>, Option<Timestamp>) {
     let Member { name, inputs, .. } = *member;
     let record = member.record.filter(|record| run.is_accepted() && run.phase_of(record).is_assigned());
     let assignment = inputs.assignments.get(name).filter(|spec| spec.intent == Intent::Apply && run.has_issued(spec));
     let Some((record, manifests)) = record.zip(assignment.and_then(|spec| spec.manifests.as_ref())) else {
         return (None, None);
     };
-    if !inputs.is_available(name) {
-        return (None, None);
-    }
-    let has_passed = category == Category::Healthy && !run.measures_catch_up(record);
+    let MemberPhase::Healthy { since } = record.phase else {
+        return ((record.deletes_deferred || manifests.delete_deferred).then_some(Cleanup::Started), None);
+    };
+    let has_passed = !run.measures_catch_up(record);
     // After a store loss, only the assignment has the permission.
     if record.deletes_deferred || manifests.delete_deferred {
-        let MemberPhase::Healthy { since } = record.phase else { return (Some(Cleanup::Started), None) };
         let ends_at = since + TimeDelta::from_secs(run.pipeline.stage_at(stage).catch_up_seconds().into());
-        let state = if has_passed && ends_at <= inputs.now { Cleanup::Done } else { Cleanup::Started };
+        // The deletion may be what has cut the member off. Without a gate, only its reports show that it works.
+        let is_known = inputs.is_reachable(name) || run.gate_of(stage).is_some();
+        let state = if has_passed && is_known && ends_at <= inputs.now { Cleanup::Done } else { Cleanup::Started };
         return (Some(state), Some(ends_at));
     }
     let observed = inputs.report(name).and_then(|(_, report)| report.workload.as_ref());
-    if !has_passed || !observed.is_some_and(|observed| observed.has_deferred_deletions) {
+    // A member that a new leader has not heard from yet keeps its place.
+    let is_left_out = inputs.is_unreachable(name) || inputs.is_cordoned(name);
+    if !has_passed || is_left_out || !observed.is_some_and(|observed| observed.has_deferred_deletions) {
         return (None, None);
     }
     // A deletion is a new change, although the member already has the revision.

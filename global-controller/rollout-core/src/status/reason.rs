@@ -126,6 +126,7 @@ fn check_caught_up(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn
     let (cordoned, deferred): (Vec<_>, Vec<_>) =
         pending.into_iter().partition(|name| inputs.is_blocked_by_cordon(name, state.phase_in(run, name)));
     if !run.is_catch_up_held() && deferred.iter().all(|name| inputs.is_unreachable(name)) {
+        check_cleanup(view.rollout)?;
         analysis?;
         return Err(WaitingOn::Deferred {
             members: deferred.into_iter().cloned().collect(),

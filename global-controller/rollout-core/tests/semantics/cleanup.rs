@@ -1,6 +1,7 @@
 //! Rule 97: what a rollback cannot recreate is deleted after the verdict, wave by wave.
 
 use crds::{ActionKind, Phase};
+use rollout_core::Reachability;
 
 use crate::effective_gate::healthy;
 use crate::simulation::Simulation;
@@ -116,4 +117,40 @@ fn rule_97_pause_freeze_and_cordon_stop_deletions() {
         sim.serve(120, healthy);
         assert_eq!((sim.reason(), deleted(&sim).len()), ("done", 2));
     }
+}
+
+#[test]
+fn rule_97_member_that_is_lost_after_its_deletion_stops_the_waves() {
+    let losses: [fn(&mut Simulation); 3] = [
+        |sim| sim.set_unreachable("dev1"),
+        |sim| sim.set_reachability("dev1", Reachability::Unknown),
+        |sim| sim.cordon("dev1", true),
+    ];
+    for lose in losses {
+        let mut sim = dropping("dev1 prod1", &[("dev", "soak: 60"), ("prod", "soak: 60")]);
+        succeed(&mut sim);
+        lose(&mut sim);
+        sim.serve(300, healthy);
+        assert_eq!((sim.reason(), deleted(&sim)), ("Cleanup", vec!["dev1".to_owned()]));
+    }
+}
+
+#[test]
+fn rule_97_failed_later_run_does_not_let_production_delete_first() {
+    let mut sim = dropping("dev1 prod1", &[("dev", "soak: 60"), ("prod", "soak: 60")]);
+    sim.edit(|spec| spec.rollback = Some("{window: 300}".to_owned()));
+    succeed(&mut sim);
+    sim.edit(|spec| spec.manifests = Some(MANIFESTS.replace("v2", "v3")));
+    sim.serve(30, healthy);
+    sim.submit_action(ActionKind::Abort);
+    sim.serve(600, healthy);
+    assert_eq!((sim.phase(), deleted(&sim).len()), (Phase::RolledBack, 0));
+}
+
+#[test]
+fn rule_97_deferred_member_does_not_hide_the_waves() {
+    let mut sim = dropping("prod1 prod2 prod3", &[("prod", "")]);
+    sim.cordon("prod3", true);
+    sim.settle();
+    assert_eq!((sim.phase(), sim.reason()), (Phase::Succeeded, "Cleanup"));
 }
