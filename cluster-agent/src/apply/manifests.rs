@@ -40,9 +40,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PRUNE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Applier {
-    /// Runs the next step of a manifest assignment that is not withdrawn. The objects must have been read before the
-    /// assignment.
-    pub async fn sync_manifests(
+    /// Runs the next step of a manifest assignment whose moved objects have been handed over.
+    pub(super) async fn sync_manifests(
         &self,
         assignment: &Assignment,
         rollout_objects: RolloutObjects,
