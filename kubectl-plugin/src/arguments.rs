@@ -940,14 +940,13 @@ impl Verb {
 /// Arguments of `permissions`.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("member").multiple(true).args(["member_context", "member_kubeconfig"]))]
-#[expect(clippy::struct_excessive_bools, reason = "independent command-line flags")]
 pub(crate) struct PermissionsArguments {
     /// File, directory or URL that contains rollouts, or - for stdin. Can be repeated
     #[arg(short, long, value_name = "FILE", required = true)]
     pub filename: Vec<String>,
-    /// Process the directory used in -f, --filename recursively
-    #[arg(short = 'R', long)]
-    pub recursive: bool,
+    /// Also read the subdirectories of -f, or with --recursive=false, skip them. Required if one has rollouts
+    #[arg(short = 'R', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub recursive: Option<bool>,
     /// File with existing chart values, which the output includes
     #[arg(long, value_name = "FILE", conflicts_with = "member")]
     pub values: Option<String>,
@@ -1059,7 +1058,7 @@ pub(crate) struct RenderArguments {
     /// replaces its recorded value, or adds to its recorded list. To change the clusters or the strategy, such as the steps, edit the file
     #[arg(long, value_name = "FILE")]
     pub update: Option<PathBuf>,
-    /// Forget the recorded values files and --set flags, so that only those of this command apply
+    /// Forget the recorded values files and --set flags, also of variants, so that only those of this command apply
     #[arg(long, requires = "existing")]
     pub reset_values: bool,
     /// Exit with code 1 if --update would change the payload or version in this file. Writes and pushes nothing

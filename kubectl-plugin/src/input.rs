@@ -11,6 +11,11 @@ pub(crate) fn read_file(path: &Path) -> Result<String> {
     read().with_context(|| format!("failed to read {}", path.display()))
 }
 
+/// Returns true for a file that kubectl reads when it is given the file's directory.
+pub(crate) fn has_manifest_extension(path: &Path) -> bool {
+    matches!(path.extension().and_then(|extension| extension.to_str()), Some("yaml" | "yml" | "json"))
+}
+
 /// Like [`read_file`], but `-` stands for the standard input.
 pub(crate) fn read_file_or_stdin(name: &str) -> Result<String> {
     if name != "-" {

@@ -186,11 +186,7 @@ impl Enrollment<'_> {
     async fn print_manifests(&self, name: &str, plan: &Plan, join_info: &JoinInfo) -> Result<()> {
         let existing = with_timeout(Api::<MemberCluster>::all(self.hub.client()).get_opt(name)).await?;
         let has_agent = existing.and_then(|member| member.status?.agent_version).is_some() && !self.arguments.no_agent;
-        ensure!(
-            !has_agent || self.permissions.is_some(),
-            "nothing was changed: {name} has an agent, whose permissions these manifests would reset. Choose them with \
-             --permissions. To keep them, add --member-context, or print only a new token with --no-agent"
-        );
+        check_printable(name, has_agent, self.permissions.is_some())?;
         print!("{}", self.register(name, plan, join_info).await?);
         eprintln!(
             "membercluster/{name} is ready to enroll. Within 1h, apply the manifests above in that cluster with \
@@ -247,6 +243,16 @@ impl Enrollment<'_> {
         }
         Ok(())
     }
+}
+
+/// Fails if printed manifests would reset the permissions of an agent, and the user has not chosen new ones.
+fn check_printable(name: &str, has_agent: bool, has_chosen_permissions: bool) -> Result<()> {
+    ensure!(
+        !has_agent || has_chosen_permissions,
+        "nothing was changed: {name} has an agent, whose permissions these manifests would reset. Choose them with \
+         --permissions. To keep them, add --member-context, or print only a new token with --no-agent"
+    );
+    Ok(())
 }
 
 /// Names the rollouts in a cluster that apply manifests or fields.
@@ -741,5 +747,12 @@ mod tests {
         assert_eq!(first["spec"]["template"]["spec"]["containers"][0]["image"], "registry/agent:1");
         assert_eq!(first["spec"]["template"]["spec"]["nodeSelector"]["kubernetes.io/arch"], "arm64");
         assert_ne!(first["spec"]["template"]["metadata"], daemon_set_for("b")["spec"]["template"]["metadata"]);
+    }
+
+    #[test]
+    fn printed_manifests_reset_no_permissions_unasked() {
+        assert!(check_printable("a", true, false).unwrap_err().to_string().contains("--permissions"));
+        check_printable("a", true, true).unwrap();
+        check_printable("a", false, false).unwrap();
     }
 }

@@ -37,7 +37,9 @@ pub(crate) async fn freeze(hub: &HubClient, arguments: &FreezeArguments) -> Resu
     let end = arguments.duration.map(|duration| now.checked_add(duration)).transpose().context("--for is too long")?;
     let end = end.or(arguments.until);
     ensure!(end.is_none_or(|end| end > now), "nothing was frozen: the end must be after the hub's current time, {now}");
-    let clusters = describe_clusters(hub, arguments).await?;
+    let members = with_timeout(Api::<MemberCluster>::all(hub.client()).list_metadata(&ListParams::default())).await;
+    let members = members.map(|list| list.items.into_iter().map(|member| member.metadata).collect());
+    let clusters = describe_clusters(arguments.selector.as_ref(), members)?;
     let name = create(end, parameters).await?.name_any();
     let namespaces = match arguments.namespaces.as_slice() {
         [] => "all namespaces".to_owned(),
@@ -76,17 +78,16 @@ fn build_freeze(arguments: &FreezeArguments, author: &str, end: Option<Timestamp
 }
 
 /// Counts the selected clusters: "3 of 40 clusters". Fails if a selector matches none, which is probably a typing error.
-async fn describe_clusters(hub: &HubClient, arguments: &FreezeArguments) -> Result<String> {
-    let members = with_timeout(Api::<MemberCluster>::all(hub.client()).list_metadata(&ListParams::default())).await;
-    let Some(selector) = &arguments.selector else {
-        return Ok(
-            members.map_or_else(|_| "all clusters".to_owned(), |all| format!("all clusters ({})", all.items.len()))
-        );
+fn describe_clusters(selector: Option<&ClusterSelector>, members: Result<Vec<ObjectMeta>>) -> Result<String> {
+    let Some(selector) = selector else {
+        return Ok(members.map_or_else(|_| "all clusters".to_owned(), |all| format!("all clusters ({})", all.len())));
     };
     let members = members
-        .context("nothing was frozen: cannot check which clusters match. Try again, or freeze without --selector")?
-        .items;
-    let count = members.iter().filter(|member| selector.selects(&member.name_any(), member.labels())).count();
+        .context("nothing was frozen: cannot check which clusters match. Try again, or freeze without --selector")?;
+    let is_selected = |member: &&ObjectMeta| {
+        selector.selects(member.name.as_deref().unwrap_or_default(), &member.labels.clone().unwrap_or_default())
+    };
+    let count = members.iter().filter(is_selected).count();
     ensure!(
         count > 0,
         "nothing was frozen: no cluster matches \"{selector}\". To list the labels, run: kubectl get memberclusters --show-labels"
@@ -175,4 +176,26 @@ fn format_row(freeze: &DynamicObject, now: Timestamp) -> [String; 8] {
         if spec.allow_expedite { "allowed".to_owned() } else { String::new() },
         window.description,
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::anyhow;
+
+    use super::*;
+
+    #[test]
+    fn rule_77_selector_must_be_known_to_match_a_cluster() {
+        let selector = parse_selector("env=prod").unwrap();
+        let member = |env: &str| ObjectMeta {
+            name: Some(env.to_owned()),
+            labels: Some([("env".to_owned(), env.to_owned())].into()),
+            ..ObjectMeta::default()
+        };
+        let both = Ok(vec![member("prod"), member("dev")]);
+        assert_eq!(describe_clusters(Some(&selector), both).unwrap(), "1 of 2 clusters");
+        assert!(describe_clusters(Some(&selector), Ok(vec![member("dev")])).is_err());
+        assert!(describe_clusters(Some(&selector), Err(anyhow!("forbidden"))).is_err());
+        assert_eq!(describe_clusters(None, Err(anyhow!("forbidden"))).unwrap(), "all clusters");
+    }
 }

@@ -1,7 +1,10 @@
 //! `permissions`: computes the chart values with which an agent can apply the payloads of rollouts.
 
+mod directory;
 mod jobs;
 mod values;
+
+use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::{ClusterScopeRolloutSpec, ObjectRef};
@@ -102,7 +105,11 @@ fn check_not_narrowed(before: &Value, after: &Value) -> Result<()> {
 
 /// Reads the rollouts, strategies and analysis templates in the files, and ignores their other objects.
 async fn read_requirements(connection: &Connection, arguments: &PermissionsArguments) -> Result<Requirements> {
-    let files = Files { filename: arguments.filename.clone(), recursive: arguments.recursive, ..Files::default() };
+    if arguments.recursive.is_none() {
+        arguments.filename.iter().try_for_each(|name| directory::check_subdirectories(Path::new(name)))?;
+    }
+    let recursive = arguments.recursive == Some(true);
+    let files = Files { filename: arguments.filename.clone(), recursive, ..Files::default() };
     let (mut rollouts, read_error) = read_objects(connection, &files).await?;
     if let Some(error) = read_error {
         bail!(error);

@@ -12,6 +12,8 @@ mod record;
 mod rollout_file;
 mod source;
 pub(super) mod strategy;
+mod strings;
+mod tool_flags;
 mod validate;
 mod values;
 mod variants;
@@ -41,6 +43,9 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
     let base = if arguments.reset_values { record::reset_values(&recorded) } else { recorded.clone() };
     let mut source = record::apply_flags(&base, &arguments.source, &dir)?;
     check_source(&source)?;
+    if source.chart.is_some() {
+        record::check_values_exist(&base, &dir)?;
+    }
     let variants = variants::build_variants(&source)?;
     let (metadata, manifests) = if source.helm_release {
         render_helm_release(&mut source, &file).await?

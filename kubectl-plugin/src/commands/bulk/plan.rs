@@ -4,7 +4,7 @@ use std::fmt;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::{
-    ActionKind, ActionOutcome, ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Reason, Revision,
+    ActionKind, ActionOutcome, ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Reason, Revision, RolloutAction,
     RolloutActionSpec, RunStatus,
 };
 use kube::ResourceExt as _;
@@ -100,16 +100,7 @@ impl Operation<'_> {
             return Ok(Vec::new());
         }
         let list = with_timeout(hub.actions().list(&ListParams::default())).await;
-        let list = list.context(
-            "nothing was changed: cannot check for earlier rollbacks, so this one could take back a fix. Try again, or name \
-             a single rollout",
-        )?;
-        Ok(list
-            .into_iter()
-            .filter(|action| outcome(action).0 != ActionOutcome::Rejected)
-            .map(|action| action.spec)
-            .filter(|spec| spec.reason == reason && matches!(spec.action, ActionKind::Abort | ActionKind::Rollback))
-            .collect())
+        select_rollbacks(list.map(|list| list.items), reason)
     }
 
     pub(super) async fn fetch(self, hub: &HubClient, name: &str) -> Result<ClusterScopeRollout> {
@@ -146,6 +137,20 @@ impl Operation<'_> {
         };
         Ok(Plan { name: rollout.name_any(), revision, version, effect, details, action })
     }
+}
+
+/// Returns the rollbacks and aborts with this reason that were not rejected. Fails if the actions could not be listed.
+fn select_rollbacks(actions: Result<Vec<RolloutAction>>, reason: &str) -> Result<Vec<RolloutActionSpec>> {
+    let actions = actions.context(
+        "nothing was changed: cannot check for earlier rollbacks, so this one could take back a fix. Try again, or name a \
+         single rollout",
+    )?;
+    Ok(actions
+        .into_iter()
+        .filter(|action| outcome(action).0 != ActionOutcome::Rejected)
+        .map(|action| action.spec)
+        .filter(|spec| spec.reason == reason && matches!(spec.action, ActionKind::Abort | ActionKind::Rollback))
+        .collect())
 }
 
 /// Returns why there is no run to build an action for. A selector usually matches such rollouts too.
@@ -355,5 +360,16 @@ mod tests {
         let plan = action(ActionRequest::Resume { revision: None }).plan(&held, &[]).unwrap();
         assert_eq!(plan.effect, Effect::Waive(Reason::EarlierRevisionRejected));
         assert_eq!(plan.details, ["app:v2, proxy:v2"]);
+    }
+
+    #[test]
+    fn rollback_of_several_rollouts_needs_the_earlier_actions() {
+        assert!(select_rollbacks(Err(anyhow::anyhow!("forbidden")), "r").is_err());
+        let rollback = action(ActionRequest::Rollback { revision: None, uninstall: false });
+        let accepted = rollout(|revision| json!({"rollback": {"revision": revision, "previousRevision": "aaaaaaa"}}));
+        let spec = rollback.plan(&accepted, &[]).unwrap().action.unwrap();
+        let earlier =
+            |reason: &str| RolloutAction::new("a", RolloutActionSpec { reason: reason.to_owned(), ..spec.clone() });
+        assert_eq!(select_rollbacks(Ok(vec![earlier("r"), earlier("other")]), "r").unwrap().len(), 1);
     }
 }

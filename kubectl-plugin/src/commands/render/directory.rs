@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::Manifest;
 
-use crate::input::read_file;
+use super::record::is_rendered;
+use crate::input::{has_manifest_extension, read_file};
 
 /// Files that mark a directory as the input of a tool, and the flag that runs the tool.
 const MARKER_FILES: [(&str, &str); 4] = [
@@ -15,7 +16,8 @@ const MARKER_FILES: [(&str, &str); 4] = [
     ("Kustomization", "--kustomize"),
 ];
 
-/// Reads a file, or a directory in name order. Skips hidden entries, such as `.github`, and the rollout's own file.
+/// Reads a file, or a directory in name order. Skips the rollout's own file. Skips hidden entries, such as
+/// `.gitlab-ci.yml`, and names those that kubectl would read.
 ///
 /// A subdirectory may hold a part of the service, or another environment that `kubectl apply -f` has always skipped. Only
 /// the user knows which, so one with manifests is an error unless `recursive` is set.
@@ -23,16 +25,21 @@ pub(super) fn read_manifests(path: &Path, recursive: Option<bool>, own_file: Opt
     let own_file = own_file.and_then(|file| file.canonicalize().ok());
     let is_own_file = |file: &Path| own_file.is_some() && file.canonicalize().ok() == own_file;
     ensure!(!is_own_file(path), "--path {} is the rollout itself; name the manifests instead", path.display());
-    let mut files = if path.is_dir() { list_files(path, recursive != Some(false))? } else { vec![path.to_owned()] };
+    let mut hidden = Vec::new();
+    let mut files = if path.is_dir() { list_files(path, recursive, &mut hidden)? } else { vec![path.to_owned()] };
     files.retain(|file| !is_own_file(file));
     if recursive.is_none()
-        && let Some(nested) = files.iter().find(|file| *file != path && file.parent() != Some(path))
+        && let Some(nested) =
+            files.iter().find(|file| *file != path && file.parent() != Some(path) && has_payload(file))
     {
         bail!(
             "{} is in a subdirectory, which kubectl apply -f skips. To include the subdirectories, add -R. To skip them, \
              add --recursive=false",
             nested.display()
         );
+    }
+    for entry in hidden.iter().filter(|entry| !is_own_file(entry)) {
+        eprintln!("Omitted {}: it is hidden. To include it, remove the dot from its name", entry.display());
     }
     let mut manifests = Vec::new();
     for file in &files {
@@ -47,21 +54,31 @@ pub(super) fn read_manifests(path: &Path, recursive: Option<bool>, own_file: Opt
     Ok(manifests)
 }
 
-/// Lists the files that can have manifests. Of a chart or an overlay, lists only the file that marks it.
-fn list_files(dir: &Path, includes_subdirectories: bool) -> Result<Vec<PathBuf>> {
+/// Returns false for the output of `render`, including the empty file that a shell has just created for it.
+fn has_payload(file: &Path) -> bool {
+    let Ok(text) = read_file(file) else { return true };
+    !oci_artifact::parse_manifests(&text).all(|manifest| manifest.is_ok_and(|manifest| is_rendered(&manifest)))
+}
+
+/// Lists the files that can have manifests. Of a chart or an overlay, lists only the file that marks it. Adds the hidden
+/// entries that kubectl would read to `hidden`.
+fn list_files(dir: &Path, recursive: Option<bool>, hidden: &mut Vec<PathBuf>) -> Result<Vec<PathBuf>> {
     if let Some(marker) = MARKER_FILES.iter().map(|(name, _)| dir.join(name)).find(|file| file.is_file()) {
         return Ok(vec![marker]);
     }
     let entries = dir.read_dir().and_then(Iterator::collect);
-    let mut entries: Vec<_> = entries.with_context(|| format!("failed to read {}", dir.display()))?;
-    entries.retain(|entry: &std::fs::DirEntry| !entry.file_name().to_string_lossy().starts_with('.'));
+    let mut entries: Vec<std::fs::DirEntry> = entries.with_context(|| format!("failed to read {}", dir.display()))?;
     entries.sort_by_key(std::fs::DirEntry::file_name);
     let mut files = Vec::new();
-    for path in entries.iter().map(std::fs::DirEntry::path) {
-        if path.is_dir() {
-            files.extend(if includes_subdirectories { list_files(&path, true)? } else { Vec::new() });
-        } else if matches!(path.extension().and_then(|extension| extension.to_str()), Some("yaml" | "yml" | "json")) {
-            files.push(path);
+    for entry in entries {
+        let path = entry.path();
+        let is_hidden = entry.file_name().to_string_lossy().starts_with('.');
+        match (path.is_dir(), is_hidden) {
+            (true, true) if recursive == Some(true) && !path.ends_with(".git") => hidden.push(path),
+            (true, false) if recursive != Some(false) => files.extend(list_files(&path, recursive, hidden)?),
+            (false, true) if has_manifest_extension(&path) => hidden.push(path),
+            (false, false) if has_manifest_extension(&path) => files.push(path),
+            _ => {}
         }
     }
     Ok(files)
@@ -106,5 +123,22 @@ mod tests {
         let own_file = dir.path().join("out/../out/rollout.yaml");
         assert_eq!(read(dir.path(), None, Some(&own_file)).unwrap(), ["a.yaml"]);
         assert!(read(&dir.path().join("out/rollout.yaml"), None, Some(&own_file)).is_err());
+    }
+
+    #[test]
+    fn redirected_output_needs_no_choice() {
+        let dir = create(&["a.yaml", "deploy/rollout.yaml"]);
+        std::fs::write(dir.path().join("deploy/rollout.yaml"), "").unwrap();
+        assert_eq!(read(dir.path(), None, None).unwrap(), ["a.yaml"]);
+    }
+
+    #[test]
+    fn hidden_entries_that_kubectl_reads_are_named() {
+        let dir = create(&["a.yaml", ".b.yaml", ".gitignore", ".c/d.yaml", ".git/config"]);
+        for (recursive, names) in [(None, vec![".b.yaml"]), (Some(true), vec![".b.yaml", ".c"])] {
+            let mut hidden = Vec::new();
+            assert_eq!(list_files(dir.path(), recursive, &mut hidden).unwrap(), [dir.path().join("a.yaml")]);
+            assert_eq!(hidden, names.into_iter().map(|name| dir.path().join(name)).collect::<Vec<_>>());
+        }
     }
 }

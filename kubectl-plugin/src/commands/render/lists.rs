@@ -50,7 +50,12 @@ pub(super) fn merge_variants(
     for variant in if omitted.is_some() { recorded } else { given } {
         let [old, new] = [recorded, given].map(|all| find(all, &variant.name));
         merged.push(match old.zip(new) {
-            Some((old, new)) => VariantSource { paths: merge_paths(&old.paths, &new.paths)?, ..new },
+            Some((old, new)) => VariantSource {
+                name: new.name,
+                // Without its selector, the variant would apply to all other clusters.
+                selector: if new.selector.is_empty() { old.selector } else { new.selector },
+                paths: merge_paths(&old.paths, &new.paths)?,
+            },
             None => variant.clone(),
         });
     }
@@ -63,7 +68,7 @@ pub(super) fn merge_words(recorded: &[String], given: &[String]) -> Vec<String> 
 }
 
 /// Fails if a recorded `--set` would override what one of the given values files says.
-pub(super) fn check_overridden(key: &str, value: &str, given_files: &[&String]) -> Result<()> {
+pub(super) fn check_overridden(key: &str, value: &str, given_files: &[&str]) -> Result<()> {
     for file in given_files {
         // Helm reports a file that is unreadable, and downloads a URL.
         let Ok(text) = read_file(Path::new(file)) else { continue };
@@ -126,8 +131,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "image: {tag: v2}").unwrap();
         let path = file.path().display().to_string();
-        assert!(check_overridden("image.tag", "v1", &[&path]).is_err());
-        check_overridden("image.tag", "v2", &[&path]).unwrap();
-        check_overridden("proxy.image", "v1", &[&path]).unwrap();
+        assert!(check_overridden("image.tag", "v1", &[path.as_str()]).is_err());
+        check_overridden("image.tag", "v2", &[path.as_str()]).unwrap();
+        check_overridden("proxy.image", "v1", &[path.as_str()]).unwrap();
     }
 }

@@ -1,6 +1,6 @@
 //! Records the source of a rollout in an annotation, without the values that may be confidential.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
@@ -8,6 +8,7 @@ use crds::{Manifest, yaml};
 use serde_json::{Map, Value, json};
 
 use super::lists;
+use super::tool_flags::{self, ToolFlag, find_required_key, parse_set};
 use crate::arguments::RenderSource;
 
 /// The annotation that has a [`RenderSource`] as YAML. Only the plugin reads it.
@@ -24,6 +25,11 @@ const RECORDED_ARGS: [&str; 8] = [
     "--skip-schema-validation",
     "--skip-tests",
 ];
+
+/// Starts the entry of `requiredFlags` for a values file after `--`.
+const REQUIRED_FILE: &str = "-- --values ";
+/// The entry of `requiredFlags` that earlier versions wrote for all unrecorded arguments after `--`.
+const UNNAMED_ARGS: &str = "-- ARGS";
 
 /// Returns the directory that recorded paths are relative to. Without a file, that is the working directory.
 pub(super) fn find_directory(file: Option<&Path>) -> Result<PathBuf> {
@@ -54,26 +60,84 @@ pub(super) fn read(rollout: &Value) -> Result<RenderSource> {
     Ok(record)
 }
 
-/// Returns a record without the values files and the `--set` flags that all variants share.
+/// Returns a record without values files and `--set` flags, including those of its variants and those after `--`.
 pub(super) fn reset_values(recorded: &RenderSource) -> RenderSource {
     let mut record = RenderSource { values: Vec::new(), set: Vec::new(), ..recorded.clone() };
-    record.required_flags.retain(|flag| !flag.starts_with("--set "));
+    // Without a chart, the path of a variant is its overlay or directory.
+    if record.chart.is_some() {
+        for variant in &mut record.variants {
+            variant.paths.clear();
+        }
+    }
     record
+        .required_flags
+        .retain(|flag| find_required_key(flag).is_none() && !flag.starts_with(REQUIRED_FILE) && flag != UNNAMED_ARGS);
+    record
+}
+
+/// Fails if a recorded values file is gone. Helm's error would not say where the path comes from.
+pub(super) fn check_values_exist(recorded: &RenderSource, dir: &Path) -> Result<()> {
+    if recorded.chart.is_none() {
+        return Ok(());
+    }
+    let files = recorded.values.iter().chain(recorded.variants.iter().flat_map(|variant| &variant.paths));
+    for file in files.filter(|file| file.starts_with('.')) {
+        ensure!(
+            normalize(&dir.join(file)).exists(),
+            "the values file {file}, which the annotation {ANNOTATION} records, does not exist. Correct the path in the \
+             annotation, or add --reset-values and pass all values again"
+        );
+    }
+    Ok(())
+}
+
+/// Returns the keys that `--set` and the arguments after `--` set.
+fn list_set_keys(flags: &RenderSource) -> BTreeSet<String> {
+    let mut keys: BTreeSet<String> = parse_set(&flags.set).into_keys().map(str::to_owned).collect();
+    for flag in tool_flags::parse(&flags.args) {
+        if let ToolFlag::Key { key, .. } = flag {
+            keys.insert(key);
+        }
+    }
+    keys
+}
+
+/// Returns all values files of a command, including those after `--`.
+fn list_values_files(flags: &RenderSource) -> Vec<&str> {
+    let named = flags.values.iter().chain(flags.variants.iter().flat_map(|variant| &variant.paths));
+    let mut files: Vec<&str> = named.map(String::as_str).collect();
+    for flag in tool_flags::parse(&flags.args) {
+        if let ToolFlag::File(file) = flag {
+            files.push(file);
+        }
+    }
+    files
+}
+
+/// Fails unless the flags repeat each entry of `required`. A key or a file may move to the other side of `--`.
+fn check_required(required: &[String], flags: &RenderSource, dir: &Path) -> Result<()> {
+    let given = build(flags, dir);
+    let keys = list_set_keys(flags);
+    let is_repeated = |entry: &String| {
+        given.required_flags.contains(entry)
+            || find_required_key(entry).is_some_and(|key| keys.contains(key))
+            || entry.strip_prefix(REQUIRED_FILE).is_some_and(|file| given.values.iter().any(|other| other == file))
+            || (entry == UNNAMED_ARGS && given.args != flags.args)
+    };
+    let missing: Vec<&str> = required.iter().filter(|entry| !is_repeated(entry)).map(String::as_str).collect();
+    ensure!(
+        missing.is_empty(),
+        "the rollout was rendered with flags whose values are not recorded: {}. Pass them again. To stop using one, remove \
+         it from requiredFlags in the annotation {ANNOTATION}. To replace all values, add --reset-values",
+        missing.join(", ")
+    );
+    Ok(())
 }
 
 /// Returns the source to render: the flags, the recorded value of each flag that is not given, and the recorded lists.
 pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &Path) -> Result<RenderSource> {
+    check_required(&recorded.required_flags, flags, dir)?;
     let given = build(flags, dir);
-    let mut missing = recorded.required_flags.clone();
-    let given_values = parse_set(&flags.set);
-    missing.retain(|flag| !given.required_flags.contains(flag));
-    missing.retain(|flag| flag.strip_prefix("--set ").is_none_or(|key| !given_values.contains_key(key)));
-    ensure!(
-        missing.is_empty(),
-        "the rollout was rendered with flags whose values are not recorded: {}. Pass them again, or move the values to a \
-         values file and remove them from requiredFlags in the annotation {ANNOTATION}",
-        missing.join(", ")
-    );
     let mut base = recorded.clone();
     if flags.kustomize.is_some() || flags.path.is_some() {
         base = RenderSource {
@@ -93,7 +157,12 @@ pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &P
     let tools = |source: &RenderSource| [&source.chart, &source.kustomize, &source.path].map(Option::is_some);
     if tools(flags).contains(&true) && tools(flags) != tools(recorded) {
         base = RenderSource { args: Vec::new(), recursive: None, ..base };
-        base.variants.retain(|_| flags.variants.is_empty());
+        if !flags.variants.is_empty() {
+            base.variants.retain(|variant| flags.variants.iter().any(|other| other.name == variant.name));
+            for variant in &mut base.variants {
+                variant.paths.clear();
+            }
+        }
     }
     for location in locations(&mut base) {
         if location.starts_with('.') || dir.join(&*location).exists() {
@@ -103,9 +172,10 @@ pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &P
     let mut fields = set_fields(&base);
     fields.extend(set_fields(flags));
     let merged: RenderSource = serde_json::from_value(fields.into())?;
-    let given_files: Vec<_> = flags.values.iter().chain(flags.variants.iter().flat_map(|one| &one.paths)).collect();
+    let given_files = list_values_files(flags);
+    let given_keys = list_set_keys(flags);
     let mut set = Vec::new();
-    for (key, value) in parse_set(&base.set).into_iter().filter(|(key, _)| !given_values.contains_key(key)) {
+    for (key, value) in parse_set(&base.set).into_iter().filter(|(key, _)| !given_keys.contains(*key)) {
         lists::check_overridden(key, value, &given_files)?;
         eprintln!("Note: using the recorded --set {key}={value}, which overrides values files.");
         set.push(format!("{key}={value}"));
@@ -142,19 +212,35 @@ pub(super) fn build(source: &RenderSource, dir: &Path) -> RenderSource {
         }
     }
     record.args.retain(|word| is_recorded(word));
-    if record.args != source.args {
-        record.required_flags.push("-- ARGS".to_owned());
+    for flag in tool_flags::parse(&source.args) {
+        let entry = match flag {
+            // The query of a URL may be a token.
+            ToolFlag::File(file) => {
+                format!("{REQUIRED_FILE}{}", record_location(file.split('?').next().unwrap_or_default(), dir))
+            }
+            ToolFlag::Key { flag, key } => format!("-- {flag} {key}"),
+            ToolFlag::Other(flag) if record.args.iter().any(|word| word.split('=').next() == Some(flag)) => continue,
+            ToolFlag::Other(flag) => format!("-- {flag}"),
+        };
+        if !record.required_flags.contains(&entry) {
+            record.required_flags.push(entry);
+        }
     }
     for location in locations(&mut record) {
-        *location = match std::path::absolute(&*location) {
-            Ok(path) if path.exists() => make_relative(&normalize(&path), dir),
-            _ => remove_credentials(location),
-        };
+        *location = record_location(location, dir);
     }
     record.repo = source.repo.as_deref().map(remove_credentials);
     // A later push would move the tag, and registries may delete the untagged artifact that a rollback needs.
     record.push = source.push.as_deref().and_then(|url| Some(oci_artifact::locate(url, &[], None).ok()?.0));
     record
+}
+
+/// Returns a path relative to `dir`, or a URL without credentials.
+fn record_location(location: &str, dir: &Path) -> String {
+    match std::path::absolute(location) {
+        Ok(path) if path.exists() => make_relative(&normalize(&path), dir),
+        _ => remove_credentials(location),
+    }
 }
 
 /// Formats a record. It starts with the fields that a dependency bot matches, in a fixed order.
@@ -242,26 +328,6 @@ fn is_image_value(key: &str, value: &str) -> bool {
     is_image_key && reference.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:".contains(&byte))
 }
 
-/// Returns the last value of each key in these `--set` flags.
-fn parse_set(flags: &[String]) -> BTreeMap<&str, &str> {
-    flags.iter().flat_map(|text| list_pairs(text)).collect()
-}
-
-/// Returns the keys and values of a `--set` flag, such as `a=1,b={2,3},c=4\,5`.
-fn list_pairs(text: &str) -> Vec<(&str, &str)> {
-    let mut is_escaped = false;
-    let mut is_in_list = false;
-    let pairs = text.split(|character| {
-        if std::mem::take(&mut is_escaped) {
-            return false;
-        }
-        is_escaped = character == '\\';
-        is_in_list = character == '{' || (is_in_list && character != '}');
-        character == ',' && !is_in_list
-    });
-    pairs.filter_map(|pair| pair.split_once('=')).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -284,7 +350,7 @@ mod tests {
         let record = build(&source, &find_directory(Some(Path::new("src/rollout.yaml"))).unwrap());
         let expected = "chart: src\nrepo: https://example.com/a@b\nversion: \"1.10\"\nargs:\n- \"--is-upgrade\"\n\
                         namespace: shop\npush: oci://example.com:5000/web\nrequiredFlags:\n- \"--set a\"\n- \"--set b\"\n\
-                        - \"--set c\"\n- \"-- ARGS\"\nvalues:\n- \"../Cargo.toml\"\n";
+                        - \"--set c\"\n- \"-- --password\"\nvalues:\n- \"../Cargo.toml\"\n";
         assert_eq!(format(&record), expected);
         assert_eq!(parse(expected), record);
     }
@@ -348,6 +414,72 @@ mod tests {
     fn record_with_unknown_fields_or_unsafe_arguments_is_refused() {
         for text in ["value: [a.yaml]", "args: [--enable-exec]", "set: [a=1]"] {
             assert!(read(&json!({"metadata": {"annotations": {ANNOTATION: text}}})).is_err(), "{text}");
+        }
+    }
+
+    fn after_dashes(text: &str) -> RenderSource {
+        RenderSource { args: text.split(' ').map(str::to_owned).collect(), ..RenderSource::default() }
+    }
+
+    #[test]
+    fn each_unrecorded_argument_must_be_given_again() {
+        let dir = find_directory(None).unwrap();
+        for (first, second, is_accepted) in [
+            ("-f Cargo.toml", "-f build.rs", false),
+            ("-f Cargo.toml", "--values=./src/../Cargo.toml -f build.rs", true),
+            ("--set-string db=prod", "--set-string x=1", false),
+            ("--set-string db=prod", "--set db=test,x=1", true),
+            ("--post-renderer a", "--set x=1", false),
+        ] {
+            let recorded = build(&after_dashes(first), &dir);
+            let flags = after_dashes(second);
+            assert_eq!(apply_flags(&recorded, &flags, &dir).is_ok(), is_accepted, "{first}, then {second}");
+            let is_value = !first.starts_with("--post-renderer");
+            assert_eq!(apply_flags(&reset_values(&recorded), &flags, &dir).is_ok(), is_value, "{first}");
+        }
+        apply_flags(&build(&after_dashes("-f Cargo.toml"), &dir), &parse("values: [Cargo.toml]"), &dir).unwrap();
+        let unnamed = "{chart: web, requiredFlags: ['-- ARGS']}";
+        assert!(apply(unnamed, &after_dashes("--no-hooks")).is_err());
+        apply(unnamed, &after_dashes("--set-string a=1")).unwrap();
+    }
+
+    #[test]
+    fn recorded_image_is_compared_with_the_arguments_for_helm() {
+        let recorded = "{chart: web, set: [image.tag=v7]}";
+        assert!(apply(recorded, &after_dashes("--set-string image.tag=1.10")).unwrap().set.is_empty());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "image: {tag: v2}").unwrap();
+        assert!(apply(recorded, &after_dashes(&format!("-f {}", file.path().display()))).is_err());
+    }
+
+    #[test]
+    fn rule_80_variant_keeps_its_selector() {
+        let recorded = "{chart: web, variants: [{name: p, selector: env=prod, paths: [/a]}]}";
+        for (flags, selector) in [
+            ("variants: [{name: p}]", "env=prod"),
+            ("variants: [{name: p, paths: [b]}]", "env=prod"),
+            ("{kustomize: base, variants: [{name: p, paths: [b]}]}", "env=prod"),
+            ("variants: [{name: p, selector: env=live}]", "env=live"),
+        ] {
+            assert_eq!(apply(recorded, &parse(flags)).unwrap().variants[0].selector, selector, "{flags}");
+        }
+    }
+
+    #[test]
+    fn reset_forgets_the_values_files_of_variants_but_not_their_overlays() {
+        let chart = parse("{chart: web, values: [a], variants: [{name: p, selector: env=prod, paths: [b]}]}");
+        assert_eq!(reset_values(&chart), parse("{chart: web, variants: [{name: p, selector: env=prod}]}"));
+        let overlays = parse("variants: [{name: p, paths: [b]}]");
+        assert_eq!(reset_values(&overlays), overlays);
+    }
+
+    #[test]
+    fn missing_values_file_is_traced_to_the_record() {
+        let dir = find_directory(None).unwrap();
+        check_values_exist(&parse("{chart: web, values: [./Cargo.toml, 'https://example.com/a']}"), &dir).unwrap();
+        for text in ["{chart: web, values: [./gone]}", "{chart: web, variants: [{name: p, paths: [./gone]}]}"] {
+            let error = check_values_exist(&parse(text), &dir).unwrap_err().to_string();
+            assert!(error.contains(ANNOTATION) && error.contains("--reset-values"), "{error}");
         }
     }
 }

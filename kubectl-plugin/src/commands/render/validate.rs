@@ -5,6 +5,7 @@ use crds::{BundleError, Manifest, ManifestBundle, Manifests, PatchTarget, Secret
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use super::strings;
 use crate::arguments::RenderSource;
 
 /// `kubectl apply` copies the rollout into an annotation. All annotations share 256 KiB, of which this leaves 4 KiB.
@@ -52,6 +53,9 @@ pub(super) fn check_rendered(manifests: &[Manifest], repeated: &[Manifest], sour
         manifest.report_unportable_fields("", &mut |field, _, message| {
             problems.push(format!("{object}: {} {message}", field.trim_start_matches('.')));
         });
+        for field in strings::list_unquoted(manifest) {
+            problems.push(format!("{object}: {field} must be of type string; put the value in quotes"));
+        }
         match manifest.check_secret() {
             Ok(()) => {}
             // A chart gets more specific advice than this error has.
@@ -216,5 +220,13 @@ mod tests {
         assert!(fits("x", 190 * 1024));
         assert!(!fits("x", 192 * 1024));
         assert!(!fits("<", 43 * 1024));
+    }
+
+    #[test]
+    fn config_map_with_an_unquoted_value_is_refused() {
+        let mut manifests = [config_map("a", "")];
+        manifests[0].0["data"]["text"] = true.into();
+        let error = check_rendered(&manifests, &manifests, &RenderSource::default()).unwrap_err();
+        assert!(error.to_string().contains("data.text"));
     }
 }
