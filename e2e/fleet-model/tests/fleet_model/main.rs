@@ -14,6 +14,7 @@ mod member;
 mod oracle;
 mod payload;
 mod real_api_server;
+mod regressions;
 mod runner;
 mod sabotage;
 mod scenario;

@@ -105,12 +105,12 @@ pub fn search(count: u64) {
     let mut counts = BTreeMap::new();
     for (number, Violation { fault, message }) in &failures {
         let scenario = generate(seed, *number);
-        println!("SEED={seed} SCENARIO={number}: {fault:?}: {message}\n    {scenario:?}");
+        println!("\nSEED={seed} SCENARIO={number}: {fault:?}: {message}\n    {scenario:?}");
         let seen = counts.entry(*fault).or_insert(0);
         *seen += 1;
         if *seen <= EXAMPLES {
             let shrunk = runner.shrink(scenario, *fault);
-            println!("Shrunk to {}\n", runner.trace(&shrunk, TRACE_LINES));
+            println!("Shrunk to {}", runner.trace(&shrunk, TRACE_LINES));
         }
     }
     assert!(failures.is_empty(), "{} of {count} scenarios failed with SEED={seed}: {counts:?}", failures.len());
