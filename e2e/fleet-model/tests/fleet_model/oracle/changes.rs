@@ -53,9 +53,12 @@ impl Oracle {
         require(!(is_wanted && is_known), Fault::MovedObjectLost, || {
             format!("{} deleted {key} on {}, which another rollout's spec contains", actor.rollout, member.name)
         })?;
+        // A user may drop an object again that has only just moved here.
+        let own_spec = world.hub.find(actor.rollout).map(|own| world.payload(own.revision()).keys());
+        let is_dropped = actor.assignment.intent == Intent::Apply && own_spec.is_some_and(|keys| !keys.contains(key));
         let was_accepted = self.rollouts[actor.rollout].accepted.iter().any(|one| one.payload.keys().contains(key));
         require(
-            was_accepted || self.members[index].creators.get(key) == Some(&actor.rollout),
+            is_dropped || was_accepted || self.members[index].creators.get(key) == Some(&actor.rollout),
             Fault::MovedObjectLost,
             || format!("{} deleted {key} on {}, which it has neither created nor released", actor.rollout, member.name),
         )
