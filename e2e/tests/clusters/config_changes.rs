@@ -83,7 +83,7 @@ async fn change_restarts_in_waves(playground: &Playground) {
     drift_and_unrelated_revision_restart_nothing(playground, name, 4, "blue").await;
 
     kubectl_on(playground, CANARY, &["rollout", "undo", "-n", "shop", "deployment", name]).await;
-    wait_for_reason(playground, name, "Drifted").await;
+    crate::drift::wait_for_repair_event(playground, name).await;
 }
 
 async fn drift_and_unrelated_revision_restart_nothing(playground: &Playground, name: &str, run: i64, color: &str) {
