@@ -155,15 +155,17 @@ impl Hub {
     pub fn submit(&mut self, name: &str, action: ActionKind) -> bool {
         let Some(rollout) = self.find(name) else { return false };
         let status = self.summarize(rollout).status;
-        let Some(revision) = status.revision.filter(|_| status.available_actions.contains(&action)) else {
+        if !status.available_actions.contains(&action) {
             return false;
-        };
+        }
+        // An inherited rejection can hold a rollout that has no run yet.
+        let of_run = status.revision.filter(|_| action != ActionKind::Retry);
         let spec = RolloutActionSpec {
             rollout: ActionTarget { name: name.to_owned(), uid: rollout.spec.uid.clone() },
-            run: status.run,
+            run: status.run.max(1),
             stage: status.stage,
             step: status.step,
-            revision: if action == ActionKind::Retry { rollout.revision().clone() } else { revision },
+            revision: of_run.unwrap_or_else(|| rollout.revision().clone()),
             action,
             scopes: Scopes::default(),
             user: "alice".to_owned(),

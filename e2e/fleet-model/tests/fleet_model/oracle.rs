@@ -12,7 +12,7 @@ use std::sync::Arc;
 use crds::{ActionKind, Intent, Revision, RolloutAssignmentSpec};
 use serde_json::Value;
 
-pub use self::status::check_fix_started;
+pub use self::status::{check_converged, check_fix_started};
 use crate::cluster::pods::Pod;
 use crate::cluster::registry::{Build, Registry};
 use crate::cluster::{Key, image_of};
@@ -180,7 +180,7 @@ impl Oracle {
             let mut builds = BTreeSet::new();
             match &payload.app {
                 Some(app) if app.tag == "latest" => {
-                    builds.extend(world.members.iter().flat_map(app_pods).map(|pod| pod.build))
+                    builds.extend(world.members.iter().flat_map(app_pods).map(|pod| pod.build));
                 }
                 app => builds.extend(app.iter().map(|app| world.registry.pull(&app.image()))),
             }

@@ -9,7 +9,7 @@ use crate::cluster::{NAMESPACE, key};
 use crate::fleet::Fleet;
 use crate::hub::{MAIN, ROLLOUTS, SECOND};
 use crate::member::Registration;
-use crate::oracle::{Oracle, Verdict, check_fix_started};
+use crate::oracle::{Oracle, Verdict, check_converged, check_fix_started};
 use crate::payload::{App, Extra, Hook, Payload};
 use crate::scenario::{Content, Event};
 
@@ -42,7 +42,7 @@ impl Fleet {
             self.hub.apply(SECOND, &self.files[1], self.setup.strategy);
         }
         self.finish(process)?;
-        self.with_oracle(Oracle::check_converged)
+        self.with_oracle(|_, world| check_converged(world))
     }
 
     pub fn finish(&mut self, process: &mut AgentProcess) -> Verdict {
@@ -221,14 +221,14 @@ impl Fleet {
         for _ in 0..4 {
             (0..self.members.len()).for_each(|index| self.move_member(index, Event::Return(index)));
             self.finish(process)?;
-            if self.with_oracle(Oracle::check_converged).is_ok() {
+            if self.with_oracle(|_, world| check_converged(world)).is_ok() {
                 break;
             }
             self.act(MAIN, ActionKind::Resume);
             // Only the main rollout has a new revision.
             _ = self.act(SECOND, ActionKind::Resume) || self.act(SECOND, ActionKind::Retry);
         }
-        self.with_oracle(Oracle::check_converged)
+        self.with_oracle(|_, world| check_converged(world))
     }
 }
 

@@ -98,7 +98,7 @@ impl Oracle {
                 })?;
             }
         }
-        if self.is_disturbed || self.check_converged(world).is_err() {
+        if self.is_disturbed || check_converged(world).is_err() {
             return Ok(());
         }
         for (member, record) in world.members.iter().zip(&self.members) {
@@ -111,24 +111,21 @@ impl Oracle {
         }
         Ok(())
     }
+}
 
-    /// Checks that every rollout has succeeded, and that every member runs its spec.
-    pub fn check_converged(&mut self, world: World<'_>) -> Verdict {
-        require(world.hub.find(MAIN).is_some(), Fault::FixNotDelivered, || "the rollout is gone".to_owned())?;
-        for rollout in world.hub.rollouts.iter().filter(|rollout| rollout.exists()) {
-            let status = world.hub.summarize(rollout).status;
-            let is_done = status.phase == Some(Phase::Succeeded) && status.waiting_on.is_none();
-            let is_running = world.members.iter().all(|member| runs(world, member, world.payload(rollout.revision())));
-            require(is_done && is_running, Fault::FixNotDelivered, || {
-                let waiting = status.waiting_on.map(|waiting| format!("{}: {}", waiting.reason, waiting.message));
-                format!(
-                    "{} is {:?} and has not reached all members; waiting on {waiting:?}",
-                    rollout.name, status.phase
-                )
-            })?;
-        }
-        Ok(())
+/// Checks that every rollout has succeeded, and that every member runs its spec.
+pub fn check_converged(world: World<'_>) -> Verdict {
+    require(world.hub.find(MAIN).is_some(), Fault::FixNotDelivered, || "the rollout is gone".to_owned())?;
+    for rollout in world.hub.rollouts.iter().filter(|rollout| rollout.exists()) {
+        let status = world.hub.summarize(rollout).status;
+        let is_done = status.phase == Some(Phase::Succeeded) && status.waiting_on.is_none();
+        let is_running = world.members.iter().all(|member| runs(world, member, world.payload(rollout.revision())));
+        require(is_done && is_running, Fault::FixNotDelivered, || {
+            let waiting = status.waiting_on.map(|waiting| format!("{}: {}", waiting.reason, waiting.message));
+            format!("{} is {:?} and has not reached all members; waiting on {waiting:?}", rollout.name, status.phase)
+        })?;
     }
+    Ok(())
 }
 
 /// Checks that the newest build has reached a member, or waits for something other than a rollback.
