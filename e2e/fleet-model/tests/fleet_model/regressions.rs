@@ -7,8 +7,8 @@ use crate::payload::Extra::{Admin, Api, Worker};
 use crate::payload::Strategy;
 use crate::runner::Runner;
 use crate::scenario::Event::{
-    Act, BreakOldBuilds, Create, Delete, DeleteMember, Deselect, Finish, Fix, Move, Release, Return, Rounds, Share,
-    Wait,
+    Act, BackUp, BreakOldBuilds, Create, Delete, DeleteMember, Deselect, Finish, Fix, Move, Release, Restore, Return,
+    Rounds, Share, Wait,
 };
 use crate::scenario::{Content, Event, Scenario, Setup};
 
@@ -50,4 +50,11 @@ fn rule_07_catch_up_keeps_an_object_that_a_rejected_revision_has_received() {
 fn rule_31_fix_with_a_handover_overtakes_a_stuck_rollback() {
     let setup = Setup { strategy: Strategy { has_pod_canary: false, max_failures: 1 }, ..ON_LATEST };
     assert_passes(setup, &[Share(Worker), Release(Good), Wait(30), BreakOldBuilds, Act(Rollback), Fix]);
+}
+
+#[test]
+fn rule_30_unaccepted_revision_from_a_backup_does_not_become_the_previous_state() {
+    let setup = Setup { content: Content::Image, runs_latest: true, ..WITH_POD_CANARY };
+    let events = [Release(Good), Wait(30), BackUp(0), Release(Broken), Wait(130), Release(Broken), Restore(0)];
+    assert_passes(setup, &events);
 }
