@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+fd82fb5a
+    rollout.example.com/release: 0.1.0+ec056817
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -44,6 +44,11 @@ spec:
               The revision that one member cluster should run for one rollout. The object is named after the rollout. On the hub,
               which can hold assignments for many clusters, the name also includes the cluster name.
             properties:
+              accepted:
+                description: |-
+                  Whether the revision had already succeeded when it was assigned. The agent then keeps a digest that a rollback has
+                  added to one of its images. Defaults to false.
+                type: boolean
               binding:
                 description: |-
                   The cluster that the MemberCluster was bound to when the assignment was made. An agent rejects the assignment on

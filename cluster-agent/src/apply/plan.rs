@@ -17,7 +17,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 pub use self::prune::{Neighbors, Prune, PruneAction, plan_prunes};
-use super::desired::{DesiredObject, DesiredObjects, desired_state, fields, order, preserve};
+use super::desired::{DesiredObject, DesiredObjects, desired_state, fields, order, pins, preserve};
 use super::diff::ManifestDiff;
 use super::diff::completed_jobs::is_job;
 use super::dry_run::staged::{self, PendingObject};
@@ -66,6 +66,7 @@ pub fn prepare(
     }
     for target in &mut desired.objects {
         target.replicas = (surroundings.replicas_path)(&target.object);
+        pins::keep_live_pins(assignment, target, live_objects);
         if assignment.returns_to_earlier_state() {
             preserve::keep_additions(target, live_objects);
         }

@@ -126,6 +126,22 @@ impl Assignment {
         self.effective_intent() == Intent::Rollback || self.spec.manifests.iter().any(|all| all.skip_hooks)
     }
 
+    /// Returns true for a rollback, and for manifests with which the accepted revision replaces a rejected one.
+    pub fn restores_builds(&self) -> bool {
+        let spec = &self.spec;
+        let replaces_other = spec.running_revision.as_ref().is_some_and(|running| *running != spec.revision);
+        self.effective_intent() == Intent::Rollback
+            || (spec.intent == Intent::Apply && spec.accepted && replaces_other && self.returns_to_earlier_state())
+    }
+
+    /// Returns true if a container must keep its `live` image, which is `image` with a digest. The agent's record of such a
+    /// pin does not outlive the release of the member.
+    pub fn keeps_pin(&self, image: &str, live: &str) -> bool {
+        self.spec.accepted
+            && self.effective_intent() != Intent::Rollback
+            && live.strip_prefix(image).is_some_and(|rest| rest.starts_with('@'))
+    }
+
     /// Reads an assignment from its object.
     pub fn from_object(assignment: &RolloutAssignment) -> Self {
         let annotations = assignment.annotations();

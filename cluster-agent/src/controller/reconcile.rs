@@ -277,7 +277,7 @@ impl Reconciler {
             // A resync from the hub rewrites the assignment.
             self.resync.request();
         }
-        self.sync(&assignment, current, live).await.map(PassResult::Done)
+        Box::pin(self.sync(&assignment, current, live)).await.map(PassResult::Done)
     }
 
     /// Withdraws the assignment, or runs its next step and reports the result.

@@ -60,6 +60,10 @@ pub struct RolloutAssignmentSpec {
     pub rollout: CopyOnWrite<AssignedRollout>,
     /// The hash of the payload.
     pub revision: Revision,
+    /// Whether the revision had already succeeded when it was assigned. The agent then keeps a digest that a rollback has
+    /// added to one of its images. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accepted: bool,
     /// The action that the agent should take: Observe, Apply, Rollback or Withdraw.
     pub intent: Intent,
     /// The fencing token that orders all assignments. An agent never accepts a fence lower than one it has already

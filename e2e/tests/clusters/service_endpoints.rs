@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::common::pods::{PodView, Pods, apply_objects, workload};
 use crate::common::shared::{self, Group};
-use crate::common::{EAST, apply, assignment, rollout_of, wait_for_approval};
+use crate::common::{EAST, apply, assignment, confirm_deletion, rollout_of, wait_for_approval};
 use crate::hooks::{Release, object};
 
 static ENDPOINTS: Group = Group::new(&shared::ONE);
@@ -99,10 +99,13 @@ fn rule_28_service_moves_to_a_renamed_workload_once_that_is_ready() {
         let first = json!({"app": "web", "version": "v1"});
         release.roll_out(&revision("web", "v1", 8080), 1, Phase::Succeeded).await;
         release.apply(&revision("shop", "never-ready", 9090), "").await;
+        confirm_deletion(playground, release.name).await;
         wait_for_new_pods(&release, 2).await;
         assert_service(&release, &first, "8080").await;
 
-        release.roll_out(&revision("shop", "v2", 9090), 3, Phase::Succeeded).await;
+        release.apply(&revision("shop", "v2", 9090), "").await;
+        confirm_deletion(playground, release.name).await;
+        release.wait_for_run(3, Phase::Succeeded).await;
         assert_service(&release, &json!({"app": "shop", "version": "v2"}), "9090").await;
         act(&release, "rollback").await;
         release.wait_for_run(3, Phase::RolledBack).await;

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use crate::common::agent_token::{CRDS, StolenToken, Write, apps, core, crd, harmful_metadata};
 use crate::common::docs::Shell;
 use crate::common::{
-    V1, V2, apply, assert_contains_all, controllers, member_kubectl, rollout, rollout_of, set_image_manually, shared, wait_for_image, wait_for_none,
-    wait_for_phase, wait_for_reason, wait_for_run,
+    V1, V2, apply, assert_contains_all, controllers, member_kubectl, rollout, rollout_of, set_image_manually, shared,
+    wait_for_image, wait_for_none, wait_for_phase, wait_for_reason, wait_for_run,
 };
 
 const MEMBER: &str = "prod-us-east";

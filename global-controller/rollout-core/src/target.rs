@@ -286,7 +286,9 @@ impl<'a> Member<'a> {
             return true;
         }
         let index = self.inputs.stage_of(run, self.name, self.record);
-        if !run.stage_at(index).has_passed() || self.awaits_steps(run, index) {
+        // No step is repeated for the untested content of a member that has failed with it. It counts as failed (rule 33).
+        let has_failed = run.is_accepted() && self.state.has_failed_before(run, self.name);
+        if !run.stage_at(index).has_passed() || (self.awaits_steps(run, index) && !has_failed) {
             return run.is_progressing() && index == run.stage_index && run.admitted.contains(self.name);
         }
         if run.is_accepted() {
@@ -348,6 +350,10 @@ impl<'a> Member<'a> {
             MemberPhase::Applying { .. } | MemberPhase::Healthy { .. } | MemberPhase::Unhealthy { .. } => true,
             // The run applies nothing during a rollback, so waiting for it would keep the rejected revision.
             MemberPhase::Observing => self.state.rolling_back_run().is_none(),
+            // The member has changed since its observation, and the run observes it again.
+            MemberPhase::Planned if record.run == run.id && run.is_candidate() => {
+                self.state.rolling_back_run().is_none()
+            }
             // The run takes over from an overdue rollback.
             _ => record.phase.has_pending_rollback(),
         }

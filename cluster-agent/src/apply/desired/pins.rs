@@ -6,6 +6,10 @@ use serde_json::Value;
 use super::DesiredObject;
 use crate::cluster::assignment::Assignment;
 use crate::health::builds::workload_key;
+use crate::health::live_objects::LiveObjects;
+use crate::health::readiness::{items_at, string_at};
+
+const CONTAINER_LISTS: [&str; 2] = ["/spec/template/spec/containers", "/spec/template/spec/initContainers"];
 
 /// Returns the pinned builds that the desired state of an object must keep.
 ///
@@ -35,8 +39,32 @@ pub(super) fn add_pins(assignment: &Assignment, target: &mut DesiredObject) {
     }
 }
 
+/// Keeps the digests of the live object that the accepted revision must not remove.
+pub(in crate::apply) fn keep_live_pins(
+    assignment: &Assignment,
+    target: &mut DesiredObject,
+    live_objects: &LiveObjects,
+) {
+    if !assignment.spec.accepted || !target.has_pod_template || target.is_field_patch {
+        return;
+    }
+    let Some(live) = live_objects.value(&target.object) else { return };
+    target.manifest.edit(|manifest| {
+        for list in CONTAINER_LISTS {
+            for container in manifest.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+                if let Some(running) = items_at(&live, list).find(|running| running["name"] == container["name"])
+                    && assignment.keeps_pin(string_at(container, "/image"), string_at(running, "/image"))
+                {
+                    container["image"] = running["image"].clone();
+                }
+            }
+        }
+    });
+    target.manifest_hash = short_sha256(&target.manifest.json());
+}
+
 fn pin_images(object: &mut Value, pins: &[&ContainerBuild]) {
-    for list in ["/spec/template/spec/containers", "/spec/template/spec/initContainers"] {
+    for list in CONTAINER_LISTS {
         for container in object.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
             let pin = pins.iter().find(|pin| container["name"] == pin.container && container["image"] == pin.image);
             if let Some(image) = pin.and_then(|pin| pin.pinned_image()) {

@@ -33,3 +33,12 @@ pub(super) fn remove_pins(assignment: &Assignment, live: &Workload, images: &mut
         }
     }
 }
+
+/// Keeps the digests of the live workload that the accepted revision must not remove.
+pub(super) fn keep_live_pins(assignment: &Assignment, live: &Workload, images: &mut BTreeMap<String, String>) {
+    for (container, live_image) in live.images() {
+        if let Some(image) = images.get_mut(&container).filter(|image| assignment.keeps_pin(image, &live_image)) {
+            *image = live_image;
+        }
+    }
+}

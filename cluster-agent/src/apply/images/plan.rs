@@ -132,6 +132,7 @@ pub fn plan_image_step(assignment: &Assignment, live: Option<&Workload>) -> Imag
             ),
         );
     }
+    pins::keep_live_pins(assignment, workload, &mut images);
     let diff = ImageDiff { workload, assigned: &assigned, desired: &images, target: &target.to_string() };
     match state_machine::next_step(assignment, &diff) {
         NextStep::Report(mut report) => {

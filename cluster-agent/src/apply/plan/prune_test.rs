@@ -198,7 +198,7 @@ fn rule_20_revision_without_objects_deletes_adopted_ones() {
     let mut dropped = Dropped::new(&[deployment("web")]);
     dropped.state.inventory[0].created = false;
     assert_eq!(dropped.actions(), [PruneAction::HandOver { is_reported: true }]);
-    dropped.assignment.bundled = Default::default();
+    dropped.assignment.bundled = crate::cluster::assignment::BundledObjects::default();
     assert_eq!(dropped.actions(), [PruneAction::Delete]);
 }
 

@@ -56,6 +56,7 @@ impl Recorder<'_> {
             state.save_snapshot(assignment.snapshot_id(), live_hash, &current, has_applied_before);
         } else if !state.has_started(&desired.hash, &assignment.spec.rollout) {
             state.forget_rejected_config_maps();
+            state.forget_received_since_snapshot(&assignment.spec.rollout.name);
         }
         state.start_change(&desired.hash, &assignment.spec.rollout, &current);
         for entry in &mut state.inventory {

@@ -1,6 +1,6 @@
 //! What the stored state knows about objects that move between rollouts (rule 7). No I/O.
 
-use crds::ObjectRef;
+use crds::{ObjectRef, ROLLOUT_LABEL};
 
 use super::ManifestState;
 
@@ -13,6 +13,19 @@ impl ManifestState {
     /// Returns true if another rollout has created the object with this UID, and has handed it over.
     pub fn is_received(&self, uid: &str) -> bool {
         self.received.contains(uid)
+    }
+
+    /// Makes the objects that a rejected revision has received count as adopted. The spec may still list them, so a later
+    /// update to the accepted revision must not delete them.
+    pub fn forget_received_since_snapshot(&mut self, rollout: &str) {
+        for saved in self.snapshot.iter().flat_map(|snapshot| &snapshot.objects) {
+            if let Some((uid, fields)) = saved.uid.as_ref().zip(saved.fields.as_ref())
+                && self.received.contains(uid)
+                && fields.unpack()["metadata"]["labels"][ROLLOUT_LABEL] != rollout
+            {
+                self.received.remove(uid);
+            }
+        }
     }
 
     /// Removes an object that belongs to another rollout now, so that no rollback restores or deletes it.

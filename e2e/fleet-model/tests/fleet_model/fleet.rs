@@ -27,9 +27,21 @@ pub struct Fleet {
     pub files: [Payload; 2],
     /// Whether the main rollout is created again once its deletion ends.
     pub awaits_creation: bool,
+    /// Whether a user has run `kubectl rollout undo`, and whether the rollout was deleted after that.
+    pub undo: Undo,
     pub oracle: Oracle,
     /// What has happened, if it is recorded.
     pub trace: Option<Vec<String>>,
+}
+
+/// What has become of the fields that `kubectl rollout undo` owns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Undo {
+    None,
+    /// The rollout takes them back with its next revision.
+    Known,
+    /// The rollout was deleted. Like any takeover from kubectl, the next one needs `forceConflicts`.
+    Forgotten,
 }
 
 impl Fleet {
@@ -42,6 +54,7 @@ impl Fleet {
             registry: Registry::default(),
             files: Default::default(),
             awaits_creation: false,
+            undo: Undo::None,
             oracle: Oracle::default(),
             trace: None,
         };

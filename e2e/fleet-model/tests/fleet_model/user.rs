@@ -1,12 +1,12 @@
 //! Carries out the events of a scenario.
 
-use crds::ActionKind;
+use crds::{ActionKind, Reason};
 use serde_json::json;
 
 use crate::agent::AgentProcess;
 use crate::cluster::registry::Quality;
 use crate::cluster::{NAMESPACE, key};
-use crate::fleet::Fleet;
+use crate::fleet::{Fleet, Undo};
 use crate::hub::{MAIN, ROLLOUTS, SECOND};
 use crate::member::Registration;
 use crate::oracle::{Oracle, Verdict, check_converged, check_fix_started};
@@ -52,6 +52,11 @@ impl Fleet {
 
     pub fn perform(&mut self, process: &mut AgentProcess, event: Event) -> Verdict {
         self.log(|| format!("{event:?}"));
+        match (event, self.undo) {
+            (Event::Undo(_), Undo::None) => self.undo = Undo::Known,
+            (Event::Delete | Event::Orphan, Undo::Known) => self.undo = Undo::Forgotten,
+            _ => {}
+        }
         match event {
             Event::Rounds(count) => return (0..count).try_for_each(|_| self.run_round(process).map(drop)),
             Event::Wait(seconds) => {
@@ -227,6 +232,10 @@ impl Fleet {
             self.act(MAIN, ActionKind::Resume);
             // Only the main rollout has a new revision.
             _ = self.act(SECOND, ActionKind::Resume) || self.act(SECOND, ActionKind::Retry);
+        }
+        let waiting = self.hub.find(MAIN).and_then(|rollout| self.hub.summarize(rollout).status.waiting_on);
+        if self.undo == Undo::Forgotten && waiting.is_some_and(|waiting| waiting.reason == Reason::Rejected) {
+            return Ok(());
         }
         self.with_oracle(|_, world| check_converged(world))
     }

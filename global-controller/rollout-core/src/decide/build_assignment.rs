@@ -483,6 +483,7 @@ fn build_spec(
         rollout: AssignedRollout { name: header.name.to_string(), uid: header.uid.clone(), run: run.number.get() }
             .into(),
         revision: run.revision.clone(),
+        accepted: intent != Intent::Rollback && run.is_accepted(),
         intent,
         fence: Fence::default(),
         workload: workload.map(Into::into),

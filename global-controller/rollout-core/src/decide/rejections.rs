@@ -60,22 +60,32 @@ pub(super) fn inherit_rejections(draft: &mut Draft<'_>, rollout: &Rollout) {
     }
 }
 
-/// Takes the selected clusters out of the rejections that the rollout has copied, once it has a run.
+/// Takes the rollout's clusters or objects out of the rejections that it has copied, once it has a run.
+///
+/// A rollout that has received one object of a deleted rollout must leave the rest to the rollout that replaces it.
 pub(super) fn take_over_clusters(draft: &mut Draft<'_>, rollout: &Rollout) {
     if draft.state.run().is_none() {
         return;
     }
     draft.state.header.inherited_from.clear();
     let inputs = draft.inputs;
-    for (index, (uid, rejections)) in find_rejections(draft, rollout).into_iter().enumerate() {
-        if index >= MAX_REWRITES {
+    let mut rewrites = 0;
+    for (uid, rejections) in find_rejections(draft, rollout) {
+        let other_targets = &rejections.targets - &BTreeSet::from_iter(targets(rollout));
+        let is_left = !other_targets.is_empty() && !rejections.members.iter().all(|one| inputs.is_selected_member(one));
+        if is_left || rewrites >= MAX_REWRITES {
             draft.state.header.inherited_from.insert(uid);
-            draft.has_more = true;
+            draft.has_more |= !is_left;
             continue;
         }
+        rewrites += 1;
         let mut rest = Arc::unwrap_or_clone(rejections);
-        rest.members.retain(|name| !inputs.is_selected_member(name));
-        rest.failed_clusters.forget(|_, name| inputs.is_selected_member(name));
+        if other_targets.is_empty() {
+            rest.members.retain(|name| !inputs.is_selected_member(name));
+            rest.failed_clusters.forget(|_, name| inputs.is_selected_member(name));
+        } else {
+            rest.targets = other_targets;
+        }
         let rejections = (!rest.members.is_empty()).then(|| Arc::new(rest));
         draft.push_command(Command::SetRejections { uid, rejections });
     }

@@ -29,7 +29,7 @@ fn succeed(sim: &mut Simulation) {
 
 /// Returns the members that no longer have the Service.
 fn deleted(sim: &Simulation) -> Vec<String> {
-    sim.agents.iter().filter(|(_, agent)| !agent.has_dropped_service).map(|(name, _)| name.to_string()).collect()
+    sim.agents.iter().filter(|(_, agent)| !agent.has_dropped_service).map(|(name, _)| name.clone()).collect()
 }
 
 /// Returns the number of members without the Service after each wave.

@@ -11,6 +11,7 @@ use crate::simulation::{Simulation, Spec};
 const SEARCH: &str = "Deployment.apps/shop/search";
 
 /// Returns the manifests of these Deployments.
+#[allow(clippy::unnecessary_wraps)] // Every caller assigns the result to `Spec::manifests`.
 pub fn deployments(names: &[&str]) -> Option<String> {
     let manifest =
         |name| format!("{{apiVersion: apps/v1, kind: Deployment, metadata: {{namespace: shop, name: {name}}}}}");

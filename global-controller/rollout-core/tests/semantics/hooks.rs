@@ -23,7 +23,7 @@ fn updating(steps: &str) -> Simulation {
     sim.run_to_completion();
     sim.edit(|spec| {
         spec.manifests = Some(manifests("v2"));
-        spec.steps = steps.to_owned();
+        steps.clone_into(&mut spec.steps);
     });
     assert_eq!(sim.observe_and_assign(&["m1"]).len(), 1);
     sim

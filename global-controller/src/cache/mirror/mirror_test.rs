@@ -38,6 +38,7 @@ fn spec(uid: &str) -> RolloutAssignmentSpec {
         expected_hash: None,
         previous: None,
         inherited: None,
+        accepted: false,
         retain_snapshot: false,
         pod_limit: None,
         running_revision: None,

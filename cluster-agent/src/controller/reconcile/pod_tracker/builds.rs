@@ -57,7 +57,7 @@ pub(super) fn needs_check(assignment: &Assignment, assessment: &Assessment) -> b
     };
     // The footprint was read before this reconcile restored the workloads, none of which is healthy yet.
     let is_outdated = assignment.applied_hash() != assessment.applied_hash.as_deref() && !observed.healthy;
-    assignment.effective_intent() == Intent::Rollback
+    assignment.restores_builds()
         && assignment.spec.on_drift == OnDrift::Repair
         && matches!(assessment.outcome, Progressing | UpdateBlocked | Healthy | Reverted)
         && assessment.applied_hash.is_some()
@@ -100,7 +100,10 @@ fn apply_verdicts(assignment: &Assignment, verdicts: &[Verdict], assessment: &mu
     for (build, verdict) in records.builds.iter_mut().zip(verdicts) {
         if matches!(verdict, Verdict::NeedsPin(_)) {
             build.pinned = true;
-            build.revision = assignment.spec.previous.as_ref().and_then(|previous| previous.revision.clone());
+            build.revision = match assignment.effective_intent() {
+                Intent::Rollback => assignment.spec.previous.as_ref().and_then(|previous| previous.revision.clone()),
+                _ => Some(assignment.spec.revision.clone()),
+            };
         }
         problems.extend(describe_problem(build, verdict));
     }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{OnDrift, ReportOutcome, Revision, WorkloadObservation};
+use crds::{OnDrift, ReportOutcome, Revision, RunOutcome, WorkloadObservation};
 
 use crate::common::MemberName;
 use crate::decide::build_assignment::accepted_hashes;
@@ -87,9 +87,13 @@ fn find_returned(
 
 /// Returns whether a revision is rejected, or was superseded without a verdict and has since been removed from all members.
 fn is_unwanted(revision: &Revision, state: &RolloutState) -> bool {
-    let latest = state.runs.iter().rfind(|run| run.revision == *revision);
+    // The history outlasts the runs.
+    let mut outcomes = state.history.runs.iter().filter(|entry| entry.revision == *revision).map(|entry| entry.outcome);
     match state.revision_phase(revision) {
-        RevisionPhase::Submitted => latest.is_some_and(|run| run.phase == RunPhase::Superseded && !run.is_accepted()),
+        RevisionPhase::Submitted => {
+            outcomes.next_back() == Some(Some(RunOutcome::Superseded))
+                && outcomes.all(|outcome| outcome != Some(RunOutcome::Succeeded))
+        }
         phase => phase.is_rejected(),
     }
 }
