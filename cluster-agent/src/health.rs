@@ -21,6 +21,7 @@ mod pod_canary;
 pub mod pods;
 pub mod progress;
 pub mod readiness;
+mod running_build;
 pub mod stuck_pods;
 mod suspension;
 

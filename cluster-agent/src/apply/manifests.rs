@@ -7,6 +7,7 @@ mod held;
 pub(super) mod hooks;
 mod inherit;
 mod leftovers;
+mod moves;
 pub(crate) mod permissions;
 mod read;
 mod recreated;
@@ -25,7 +26,7 @@ use super::desired::fields;
 use super::dry_run::DryRunResults;
 use super::errors::{self, Error, Rejection, SyncError};
 use super::plan::selectors::Transition;
-use super::plan::{self, Surroundings};
+use super::plan::{self, Environment};
 use super::snapshot::ConfigRestarts;
 use super::state_machine::{self, Assessment, LiveState as _, NextStep};
 use super::{Applier, SyncContext, SyncResult, images};
@@ -41,7 +42,7 @@ const PRUNE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Applier {
     /// Runs the next step of a manifest assignment whose moved objects have been handed over.
-    pub(super) async fn sync_manifests(
+    async fn sync_manifests(
         &self,
         assignment: &Assignment,
         rollout_objects: RolloutObjects,
@@ -132,12 +133,12 @@ impl Applier {
             return Err(rejection);
         }
         hooks::rollback::track_added_hooks(&mut stored.state, assignment, &live_objects);
-        let surroundings = Surroundings {
+        let environment = Environment {
             neighbors: &*self.cache,
             location: &self.state_store.location(rollout),
             replicas_path: &|object| self.kinds.replicas_path(object),
         };
-        let mut desired = plan::prepare(assignment, &mut stored.state, &live_objects, &surroundings)?;
+        let mut desired = plan::prepare(assignment, &mut stored.state, &live_objects, &environment)?;
         unreadable::exclude_unreadable(&mut desired, unreadable.iter().map(|(object, _)| object).chain(&forbidden));
         Ok(SyncContext {
             assignment,

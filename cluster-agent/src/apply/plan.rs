@@ -30,7 +30,7 @@ use crate::cluster::scale::ReplicasPath;
 use crate::health::live_objects::LiveObjects;
 
 /// What the desired state depends on, apart from the rollout's own objects.
-pub struct Surroundings<'a> {
+pub struct Environment<'a> {
     /// The other rollouts on the member.
     pub neighbors: &'a dyn Neighbors,
     /// The display name of the stored state.
@@ -48,15 +48,15 @@ pub fn prepare(
     assignment: &Assignment,
     state: &mut ManifestState,
     live_objects: &LiveObjects,
-    surroundings: &Surroundings<'_>,
+    environment: &Environment<'_>,
 ) -> Result<DesiredObjects, Rejection> {
     if !assignment.is_intact {
         return Err(Rejection::Invalid(SCHEMA_PRUNED.to_owned()));
     }
     let rollout = &assignment.spec.rollout.name;
-    let mut desired = desired_state(assignment, state, surroundings.location)?;
+    let mut desired = desired_state(assignment, state, environment.location)?;
     desired.exclude_taken_over(state, |object| {
-        belongs_to_other_rollout(assignment, object, live_objects.value(object).as_ref(), surroundings.neighbors)
+        belongs_to_other_rollout(assignment, object, live_objects.value(object).as_ref(), environment.neighbors)
     });
     desired.to_prune.retain(|object| !prune::is_still_retained(object, state, live_objects));
     fields::resolve_images(assignment, &mut desired, live_objects).map_err(Rejection::Invalid)?;
@@ -65,7 +65,7 @@ pub fn prepare(
         desired.objects.retain(|target| !is_replaced_job(&target.object, state, live_objects));
     }
     for target in &mut desired.objects {
-        target.replicas = (surroundings.replicas_path)(&target.object);
+        target.replicas = (environment.replicas_path)(&target.object);
         pins::keep_live_pins(assignment, target, live_objects);
         if assignment.returns_to_earlier_state() {
             preserve::keep_additions(target, live_objects);

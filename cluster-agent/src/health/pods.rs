@@ -10,12 +10,12 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use serde::Serialize;
 
-use super::builds::RunningBuild;
 use super::causes::{awaits_first_pull, describe_unready_pod, format_exit, phase, restarts_always};
 use super::evidence::{FailedPod, container_statuses, waiting_reason};
 use super::footprint::{ARGO_ROLLOUT_SELECTOR, Footprint, PodSet};
 use super::nodes;
 use super::progress::PodCounts;
+use super::running_build::RunningBuild;
 use crate::cluster::list::{OnOversized, list_mapped};
 use crate::cluster::pods::CLEAN_EXITS_ANNOTATION;
 use crate::cluster::{Error, pods, resource, watch_scopes, workload};

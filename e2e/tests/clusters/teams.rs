@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use crate::common::agent_token::{CRDS, StolenToken, Write, apps, core, crd, harmful_metadata};
 use crate::common::docs::Shell;
 use crate::common::{
-    V1, V2, apply, assert_contains_all, controllers, member_kubectl, rollout, rollout_of, set_image_manually, shared,
-    wait_for_image, wait_for_none, wait_for_phase, wait_for_reason, wait_for_run,
+    V1, V2, apply, assert_contains_all, controllers, member_kubectl, rollout, rollout_of, shared, wait_for_image,
+    wait_for_none, wait_for_phase, wait_for_reason, wait_for_run,
 };
 
 const MEMBER: &str = "prod-us-east";
@@ -103,7 +103,9 @@ fn rule_44_teams_control_only_their_own_rollouts() {
         // The deletion has returned the member to the accepted revision.
         wait_for_image(playground, MEMBER, V2).await;
         wait_for_none(&member, "roas").await;
-        set_image_manually(playground, MEMBER, V1).await;
+        for namespace in ["shop", "pay"] {
+            member.ok(&["-n", namespace, "set", "image", "deployment/checkout", &format!("app={V1}")]).await.unwrap();
+        }
         manifests_need_permission_per_namespace_and_kind(&hub).await;
         rollout_without_payload_needs_permission(&hub).await;
         action_with_wrong_scopes_is_rejected(playground).await;

@@ -73,7 +73,7 @@ impl Caches {
             object.map_or(DesiredState::Deleted { generation: 0 }, |object| object.desired_with(&gates).clone());
         let (desired, hub_member) = self.with_hub_member(desired, uid, members);
         let dependencies = object.map(|object| self.dependencies(object, &gates)).unwrap_or_default();
-        // If the finalizer was removed by force or by an uninstallation, nobody has asked for a rollback.
+        // If the finalizer was removed by force or by an uninstallation, no user has asked for a rollback.
         let is_orphaned = object.is_none() || self.hub.read().is_orphaned(uid);
         let replaced = object.is_none() && self.is_replaced(uid);
         let mirror = self.mirror.read();

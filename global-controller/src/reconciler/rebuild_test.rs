@@ -151,7 +151,8 @@ async fn deleted_rollout_releases_its_finalizer_and_its_claims_without_an_action
         assert!(mirror.rollout("u").unwrap().state.header.finalizer_released, "{is_gone}");
         assert_eq!(mirror.assignment("m1", "checkout").unwrap().intent, Intent::Withdraw);
         assert_eq!(replica.keys("claims/").await, [""; 0]);
-        assert_eq!(replica.keys("retained/").await, [keys::retained("u", "m1")]);
+        // An ordinary deletion rolls the member back, so it has no previous state left (rule 34).
+        assert_eq!(replica.keys("retained/").await, Vec::from_iter(is_gone.then(|| keys::retained("u", "m1"))));
         replica.close().await;
     }
 }

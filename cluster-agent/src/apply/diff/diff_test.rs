@@ -391,8 +391,8 @@ fn rule_30_objects_of_an_earlier_revision_are_recognized() {
 }
 
 #[test]
-fn rule_22_next_revision_takes_back_only_the_fields_of_an_undo() {
-    let is_taken_back = |value: &str, manager: &str| {
+fn rule_22_next_revision_reclaims_only_the_fields_of_an_undo() {
+    let is_reclaimed = |value: &str, manager: &str| {
         let entries = vec![managed_entry(OWN_MANAGER, "Apply", 1, &[]), managed_entry(manager, "Update", 2, &["x"])];
         let mut case = Case::applied(Some(live("a", "u1", json!({"x": value}), entries)));
         let capture = |value: &str| {
@@ -405,7 +405,7 @@ fn rule_22_next_revision_takes_back_only_the_fields_of_an_undo() {
         case.state.record_applied(capture("1"));
         case.with_diff(|_, diff| diff.has_undone_field(&diff.desired.objects[0]))
     };
-    assert!(is_taken_back("0", "kubectl-edit"));
-    assert!(!is_taken_back("9", "kubectl-edit"), "other drift");
-    assert!(!is_taken_back("0", "an-operator"), "a controller");
+    assert!(is_reclaimed("0", "kubectl-edit"));
+    assert!(!is_reclaimed("9", "kubectl-edit"), "other drift");
+    assert!(!is_reclaimed("0", "an-operator"), "a controller");
 }

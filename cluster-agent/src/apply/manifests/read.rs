@@ -19,12 +19,12 @@ use crate::health::live_objects::{LiveObject, LiveObjects};
 /// The stored state and live objects of a rollout, as read for one reconcile.
 #[derive(Debug, Default)]
 pub struct RolloutObjects {
-    pub(in crate::apply) stored: StoredState,
+    pub(super) stored: StoredState,
     /// True if the state was just taken over from a deleted rollout, and is not stored as this rollout's yet.
     pub(super) is_inherited: bool,
-    pub(in crate::apply) live_objects: LiveObjects,
+    pub(super) live_objects: LiveObjects,
     /// The reason that an object could not be read.
-    pub(in crate::apply) rejection: Option<Rejection>,
+    pub(super) rejection: Option<Rejection>,
     /// Objects that cannot be read because their conversion webhook or aggregated API is down.
     pub(super) unreadable_objects: Vec<UnreadableObject>,
     /// Objects that appear only in the stored state and that the agent may no longer read.

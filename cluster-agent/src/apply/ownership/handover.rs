@@ -22,7 +22,7 @@ const FOREIGN_CANARY: &str =
 
 /// Whether the next rollout of an object may prune it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(in crate::apply) enum Origin {
     /// A rollout has created the object, which moves to another one.
     Created,
     /// The next rollout only adopts the object.
@@ -77,8 +77,8 @@ impl Applier {
         self.hand_over_with_origin(assignment, object, kind, Origin::Other).await
     }
 
-    /// Like [`Self::hand_over_object`], and tells the next rollout where the object comes from.
-    pub(super) async fn hand_over_with_origin(
+    /// Like [`Self::hand_over_object`], and records for the next rollout where the object comes from.
+    pub(in crate::apply) async fn hand_over_with_origin(
         &self,
         assignment: &Assignment,
         object: &ObjectRef,

@@ -7,8 +7,8 @@ use crate::payload::Extra::{Admin, Api, Worker};
 use crate::payload::Strategy;
 use crate::runner::Runner;
 use crate::scenario::Event::{
-    Act, BackUp, BreakOldBuilds, Create, Delete, DeleteMember, Deselect, Finish, Fix, Move, Release, Restore, Return,
-    Rounds, Share, Wait,
+    Act, Add, BackUp, BreakOldBuilds, Create, Delete, DeleteMember, Deselect, Finish, Fix, Move, Release, Restore,
+    Return, Rounds, Share, Wait,
 };
 use crate::scenario::{Content, Event, Scenario, Setup};
 
@@ -57,4 +57,10 @@ fn rule_30_unaccepted_revision_from_a_backup_does_not_become_the_previous_state(
     let setup = Setup { content: Content::Image, runs_latest: true, ..WITH_POD_CANARY };
     let events = [Release(Good), Wait(30), BackUp(0), Release(Broken), Wait(130), Release(Broken), Restore(0)];
     assert_passes(setup, &events);
+}
+
+#[test]
+fn rule_31_resumed_fix_with_a_rolled_back_image_overtakes_a_stuck_rollback() {
+    let setup = Setup { content: Content::App, ..ON_LATEST };
+    assert_passes(setup, &[Add(Worker), Release(Good), Finish, BreakOldBuilds, Act(Rollback), Wait(10), Fix]);
 }

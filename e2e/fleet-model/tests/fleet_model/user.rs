@@ -1,6 +1,6 @@
 //! Carries out the events of a scenario.
 
-use crds::{ActionKind, Reason};
+use crds::{ActionKind, Phase, Reason};
 use serde_json::json;
 
 use crate::agent::AgentProcess;
@@ -220,6 +220,11 @@ impl Fleet {
             fleet.release(Quality::Good, None);
         });
         self.perform(process, Event::Create)?;
+        // A fix that still has an image of a rolled-back revision needs a user (rule 57).
+        self.perform(process, Event::Rounds(1))?;
+        if self.hub.find(MAIN).is_some_and(|main| self.hub.summarize(main).status.phase == Some(Phase::RollingBack)) {
+            self.act(MAIN, ActionKind::Resume);
+        }
         self.perform(process, Event::Wait(FIX_SECONDS))?;
         self.with_oracle(|_, world| check_fix_started(world))?;
         // A member's deletion may have to end first, and each hold takes one action.

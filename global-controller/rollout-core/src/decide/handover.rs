@@ -1,4 +1,4 @@
-//! Hands objects over to the rollouts that they have moved to: tells the agents, and then releases the claims (rule 7).
+//! Hands objects over to the rollouts that they have moved to: notifies the agents, and then releases the claims (rule 7).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::common::{MemberName, format};
 use crate::holds::may_follow_spec;
 use crate::model::{AssignmentPolicy, Command, EventKind, Inputs, MemberPhase, RolloutState, Target};
 use crate::planning::handover::{
-    ceded_objects, confirmed_objects, is_taken_back, listed_objects, objects_to_hand_over,
+    ceded_objects, confirmed_objects, is_needed_again, listed_objects, objects_to_hand_over,
 };
 use crate::planning::policy::policy_block;
 
@@ -46,7 +46,7 @@ fn reissue_outdated(draft: &mut Draft<'_>) -> bool {
         }
         let needed = objects_to_hand_over(spec, &draft.state, inputs);
         !needed.is_subset(&listed)
-            || listed.difference(&needed).any(|target| is_taken_back(target, name, &draft.state, inputs))
+            || listed.difference(&needed).any(|target| is_needed_again(target, name, &draft.state, inputs))
     };
     let current = inputs.assignments.iter().filter(|(_, spec)| spec.intent != Intent::Withdraw);
     let outdated: Vec<&MemberName> = current.filter(is_outdated).map(|(name, _)| name).collect();

@@ -92,7 +92,7 @@ pub(crate) fn objects_to_hand_over(
     let mut objects = inputs.assignments.get(name).map(listed_objects).unwrap_or_default();
     // An agent forgets what it has handed over, so only a payload with the object could make it take the object back.
     objects.retain(|target| {
-        if is_assigned(target) { !is_taken_back(target, name, state, inputs) } else { !confirmed.contains(target) }
+        if is_assigned(target) { !is_needed_again(target, name, state, inputs) } else { !confirmed.contains(target) }
     });
     for target in inputs.wanted_elsewhere(name) {
         let is_held = inputs.claims.holds_all(&state.header.uid, name, std::slice::from_ref(target));
@@ -114,7 +114,7 @@ pub(crate) fn objects_to_hand_over(
 }
 
 /// Returns whether the rollout needs an object again that it has handed over, and no other rollout holds it.
-pub(crate) fn is_taken_back(target: &Target, name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
+pub(crate) fn is_needed_again(target: &Target, name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
     let desired = inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
     (desired.is_some_and(|payload| contains(&payload.content, target)) || is_in_progress(target, state))
         && inputs.claims.holder(name, target).is_none_or(|claim| claim.uid == state.header.uid)

@@ -39,7 +39,7 @@ pub(super) fn assess_cleanup(member: &Member<'_>, run: &Run, stage: usize) -> (O
         return (Some(state), Some(ends_at));
     }
     let observed = inputs.report(name).and_then(|(_, report)| report.workload.as_ref());
-    // A member that a new leader has not heard from yet keeps its place.
+    // A member that has sent a new leader no heartbeat yet keeps its place.
     let is_left_out = inputs.is_unreachable(name) || inputs.is_cordoned(name);
     if !has_passed || is_left_out || !observed.is_some_and(|observed| observed.has_deferred_deletions) {
         return (None, None);

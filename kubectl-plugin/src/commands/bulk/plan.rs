@@ -142,7 +142,7 @@ impl Operation<'_> {
 /// Returns the rollbacks and aborts with this reason that were not rejected. Fails if the actions could not be listed.
 fn select_rollbacks(actions: Result<Vec<RolloutAction>>, reason: &str) -> Result<Vec<RolloutActionSpec>> {
     let actions = actions.context(
-        "nothing was changed: cannot check for earlier rollbacks, so this one could take back a fix. Try again, or name a \
+        "nothing was changed: cannot check for earlier rollbacks, so this one could undo a fix. Try again, or name a \
          single rollout",
     )?;
     Ok(actions

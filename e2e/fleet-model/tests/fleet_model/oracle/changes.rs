@@ -74,7 +74,7 @@ impl Oracle {
             let next = world.payload(&actor.assignment.revision).keys();
             let keeps_a_workload = next.intersection(&accepted).any(|key| is_workload(key));
             require(is_update && (keeps_a_workload || record.is_confirmed), Fault::RetiredUnasked, || {
-                format!("{key} of the accepted revision was deleted on {name}, and nobody has confirmed that")
+                format!("{key} of the accepted revision was deleted on {name}, and no user has confirmed that")
             })?;
         }
         if !is_irreplaceable(key) {

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use crds::{Intent, ObjectRef};
 use field_ownership::handover::was_created_by_rollout;
 
-use super::handover::Origin;
+use super::read::RolloutObjects;
 use crate::apply::errors::{Error, SyncError};
-use crate::apply::manifests::RolloutObjects;
+use crate::apply::ownership::handover::Origin;
 use crate::apply::{Applier, SyncResult};
 use crate::cluster::assignment::Assignment;
 
