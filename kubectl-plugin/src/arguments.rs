@@ -142,8 +142,8 @@ pub(crate) enum Command {
     /// Use this command only if you deploy by setting images. If you deploy with kubectl apply or Helm, use render.
     ///
     /// A workload is left out if its images differ between clusters, or if it already has a rollout. Unless you name it, so
-    /// is one that an operator, Flux or Argo CD manages, or whose release would hold. This command changes no cluster, and
-    /// overwrites no file.
+    /// is one that kubectl apply or Helm has deployed, that an operator, Flux or Argo CD manages, or whose release would
+    /// hold. This command changes no cluster, and overwrites no file.
     #[command(after_long_help = "Examples:
   # Adopt all workloads of a namespace, with staging before production
   kubectl clusterrollout adopt -n shop --stages env=staging,prod --approval-before prod --output-dir rollouts

@@ -94,6 +94,14 @@ mod tests {
     }
 
     #[test]
+    fn objects_without_a_separator_are_refused() {
+        let error = documents("kind: Deployment\nmetadata: {name: a}\nkind: Service\nmetadata: {name: a}").unwrap_err();
+        assert_eq!(error.to_string(), "line 4: kind and metadata appear twice; separate objects with a --- line");
+        let repeated_key = documents("kind: Service\nkind: Service\nmetadata: {name: a}").unwrap();
+        assert_eq!(repeated_key, [json!({"kind": "Service", "metadata": {"name": "a"}})]);
+    }
+
+    #[test]
     fn written_values_are_read_back_unchanged() {
         let strings = ["yes", "N", "0644", "1e3", "~", "", "a\nb", "a\r\n", " a\nb", "<<", "\u{feff}a"];
         let map: Value = strings.into_iter().map(|text| (text, text)).collect();

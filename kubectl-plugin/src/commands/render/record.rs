@@ -177,7 +177,9 @@ pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &P
     let mut set = Vec::new();
     for (key, value) in parse_set(&base.set).into_iter().filter(|(key, _)| !given_keys.contains(*key)) {
         lists::check_overridden(key, value, &given_files)?;
-        eprintln!("Note: using the recorded --set {key}={value}, which overrides values files.");
+        eprintln!(
+            "Note: using the recorded --set {key}={value}, which overrides values files. To drop it, remove it from the annotation {ANNOTATION}."
+        );
         set.push(format!("{key}={value}"));
     }
     set.extend_from_slice(&flags.set);

@@ -122,12 +122,19 @@ impl<'a> Documents<'a> {
 
     fn read_mapping(&mut self, depth: usize) -> Result<String, Error> {
         let mut json = "{".to_owned();
+        let (mut kinds, mut metadata) = (0, 0);
         while let Some(event) = self.next_child()? {
             if matches!(event.scalar(), Some(("<<", ScalarStyle::Plain))) {
                 self.merge_into(&mut json, depth)?;
                 continue;
             }
             let key = self.read_node(event, depth)?;
+            kinds += usize::from(key == "\"kind\"");
+            metadata += usize::from(key == "\"metadata\"");
+            // kubectl ignores the first object, but a rollout would prune it.
+            if kinds > 1 && metadata > 1 {
+                return Err(Error::invalid("kind and metadata appear twice; separate objects with a --- line"));
+            }
             if key.starts_with(['{', '[']) || key == "null" {
                 return Err(Error::invalid("a key is not a string; if this is a template, render it first"));
             }
