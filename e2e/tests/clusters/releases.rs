@@ -366,3 +366,33 @@ fn rule_58_revision_that_degrades_after_success_is_rolled_back() {
         wait_for_describe(playground, name, &["RollbackWindowStarted", "RollbackStarted"]).await;
     });
 }
+
+#[test]
+#[ignore = "make test-long"]
+fn rule_94_rollback_window_opens_when_a_no_op_goes_on_to_update_a_cluster() {
+    shared::TWO_WITH_PROMETHEUS.run(async |playground| {
+        let name = "grown";
+        playground.set_traffic_rules(&[(ALL_MEMBERS, HIGH_TRAFFIC)]).unwrap();
+        let older = format!("app={}", samples::image("checkout", "v0"));
+        kubectl_on(playground, WEST, &["-n", "shop", "set", "image", "deploy/checkout", &older]).await;
+        wait_for_rolled_out(playground, None, CHECKOUT).await;
+        let strategy = "{canary: {steps: [{setWeight: 100}], soak: 5}}
+  analysis: {interval: 5s, failureLimit: 0, successRate: {minimum: 99.5%}}
+  rollback: {window: 1h}";
+        let payload = image_payload("checkout", "v1");
+        let has_window = |status: &ClusterScopeRolloutStatus| {
+            status.rollback.as_ref().is_some_and(|rollback| rollback.window_ends_at.is_some())
+        };
+        apply(playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, strategy)).await;
+        assert!(!has_window(&wait_for_phase(playground, name, Phase::Succeeded).await));
+
+        apply(playground, &rollout_of(name, SELECTOR, &payload, strategy)).await;
+        wait_for_status(playground, name, "to open its rollback window", has_window).await;
+        assert_eq!(tags(playground, "checkout").await, ["v1", "v1"]);
+        playground.set_traffic_rules(&[(ALL_MEMBERS, Rule { error_permille: Some(500.0), ..HIGH_TRAFFIC })]).unwrap();
+        let is_restored = |status: &ClusterScopeRolloutStatus| status.counts.rolled_back > 0;
+        wait_for_status(playground, name, "to roll back", is_restored).await;
+        let image = ["-n", "shop", "get", "deploy/checkout", "-o=jsonpath={.spec.template.spec.containers[0].image}"];
+        wait_for_output(&member_kubectl(playground, WEST), &image, &samples::image("checkout", "v0")).await;
+    });
+}

@@ -61,7 +61,9 @@ impl ManifestDiff<'_> {
         };
         let set = applied.set.unpack();
         let changed = set.changed_paths(&fields.unpack(), &set.project(&live));
-        changed.iter().any(|path| is_set_by_undo(&live, path) || is_as_saved(path))
+        // A rollback to the same value ends the difference, but kubectl still shares the field.
+        let changing = set.changed_paths(&set.project(&target.next_content(&live)), &set.project(&live));
+        changed.iter().any(is_as_saved) || changed.iter().chain(&changing).any(|path| is_set_by_undo(&live, path))
     }
 
     /// Returns true if the revision changes a part of an object, and that part is as in the snapshot.

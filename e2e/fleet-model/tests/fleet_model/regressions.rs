@@ -8,7 +8,7 @@ use crate::payload::Strategy;
 use crate::runner::Runner;
 use crate::scenario::Event::{
     Act, Add, BackUp, BreakOldBuilds, Create, Delete, DeleteMember, Deselect, Finish, Fix, Move, Release, Restore,
-    Return, Rounds, Share, Wait,
+    Return, Revert, Rounds, Share, Undo, Wait,
 };
 use crate::scenario::{Content, Event, Scenario, Setup};
 
@@ -63,4 +63,18 @@ fn rule_30_unaccepted_revision_from_a_backup_does_not_become_the_previous_state(
 fn rule_31_resumed_fix_with_a_rolled_back_image_overtakes_a_stuck_rollback() {
     let setup = Setup { content: Content::App, ..ON_LATEST };
     assert_passes(setup, &[Add(Worker), Release(Good), Finish, BreakOldBuilds, Act(Rollback), Wait(10), Fix]);
+}
+
+#[test]
+fn rule_22_fix_takes_back_an_undone_field_after_a_revert() {
+    let setup = Setup { content: Content::AppWithData, ..TWO_ROLLOUTS };
+    assert_passes(setup, &[Release(Good), Rounds(3), Undo(0), Revert, Wait(10), Fix]);
+}
+
+#[test]
+fn rule_22_fix_takes_back_an_undone_field_after_a_fallback() {
+    assert_passes(
+        TWO_ROLLOUTS,
+        &[Release(Good), Deselect(1), Wait(190), Return(1), Wait(90), Undo(1), Act(Rollback), Fix],
+    );
 }

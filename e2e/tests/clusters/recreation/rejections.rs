@@ -2,7 +2,7 @@
 
 use crds::{ClusterScopeRolloutStatus, Phase};
 use e2e::harness::TestDir;
-use e2e::playground::Options;
+use e2e::playground::{Options, Playground};
 
 use super::{BAD, RECREATION, UNFINISHED, create_deployments, deployment, image, images, rollout, wait_for_tags};
 use crate::common::deletion::orphan;
@@ -12,37 +12,71 @@ use crate::common::{
 };
 
 const AT_ONCE: &str = "{minReadySeconds: 0, maxConcurrency: 2, canary: {steps: [{setWeight: 100}], soak: 0}}";
+const TOLERANT: &str =
+    "{progressDeadlineSeconds: 10, minReadySeconds: 0, maxFailures: 1, canary: {steps: [{setWeight: 50}], soak: 0}}";
 
 #[test]
 #[ignore = "make test-long"]
 fn rule_33_cluster_that_is_selected_again_needs_a_retry() {
     RECREATION.run(async |playground| {
         let name = "again-selected";
-        create_deployments(playground, name, "v1").await;
-        let strategy = "{progressDeadlineSeconds: 10, minReadySeconds: 0, maxFailures: 1, canary: {steps: [{setWeight: 50}], soak: 0}}";
-        let west = format!("{{matchLabels: {{'{}': {WEST}}}}}", crds::MEMBER_LABEL);
-        let overrides = format!("overrides: [{{clusterSelector: {west}, images: {{app: '{}'}}}}]", image(BAD));
-        let payload = format!("{}\n  {overrides}", images(name, "v2"));
-        apply(playground, &rollout(name, &payload, strategy)).await;
-        wait_for_phase(playground, name, Phase::Succeeded).await;
-        wait_for_tags(playground, name, ["v2", "v1"]).await;
+        let payload = fail_only_the_second_member(playground, name).await;
 
-        apply(playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, strategy)).await;
+        apply(playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, TOLERANT)).await;
         let assignment = ["get", "roas", name, "--ignore-not-found", "-o=name"];
         wait_for_output(&member_kubectl(playground, WEST), &assignment, "").await;
-        apply(playground, &rollout(name, &payload, strategy)).await;
-        let is_failed = |status: &ClusterScopeRolloutStatus| {
-            let is_listed = status.clusters.iter().any(|cluster| cluster.name == WEST && cluster.state == "RolledBack");
-            is_listed && status.observed_generation == 3 && status.waiting_on.is_none()
-        };
-        let status = wait_for_status(playground, name, "to list the failed cluster", is_failed).await;
-        assert_eq!((status.counts.healthy, status.counts.failed), (1, 1));
-        let generation = ["-n", "shop", "get", "deploy", name, "-o=jsonpath={.metadata.generation}"];
-        assert_eq!(kubectl_on(playground, WEST, &generation).await, "3", "one update and one rollback");
+        apply(playground, &rollout(name, &payload, TOLERANT)).await;
+        assert_second_member_counts_as_failed(playground, name).await;
 
         playground.plugin().ok(&["retry", name, "--reason", "repaired"]).await.unwrap();
         wait_for_tags(playground, name, ["v2", BAD]).await;
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
+async fn rule_33_failed_cluster_that_returns_before_its_release_is_not_counted_as_healthy() {
+    let dir = TestDir::new("member-returned").unwrap();
+    let playground = start_fleet(Options::new(dir.path().join("playground"), 2, 1).named(&[EAST, WEST])).await;
+    let name = "returning";
+    let payload = fail_only_the_second_member(&playground, name).await;
+
+    let agent = format!("{WEST}/agent");
+    playground.stop_part(&agent).await.unwrap();
+    apply(&playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, TOLERANT)).await;
+    wait_for_status(&playground, name, "to deselect the cluster", |status| status.observed_generation == 2).await;
+    apply(&playground, &rollout(name, &payload, TOLERANT)).await;
+    wait_for_status(&playground, name, "to select the cluster", |status| status.observed_generation == 3).await;
+    playground.start_part(&agent).await.unwrap();
+
+    assert_second_member_counts_as_failed(&playground, name).await;
+    let ready = ["get", "csro", name, "-o=jsonpath={.status.conditions[?(@.type=='Ready')].message}"];
+    let message = playground.kubectl().ok(&ready).await.unwrap();
+    assert!(message.contains(WEST) && !message.contains("2 clusters healthy"), "{message}");
+    stop_fleet(playground).await;
+}
+
+/// Runs a rollout that succeeds although the second member is rolled back, and returns its payload.
+async fn fail_only_the_second_member(playground: &Playground, name: &str) -> String {
+    create_deployments(playground, name, "v1").await;
+    let west = format!("{{matchLabels: {{'{}': {WEST}}}}}", crds::MEMBER_LABEL);
+    let overrides = format!("overrides: [{{clusterSelector: {west}, images: {{app: '{}'}}}}]", image(BAD));
+    let payload = format!("{}\n  {overrides}", images(name, "v2"));
+    apply(playground, &rollout(name, &payload, TOLERANT)).await;
+    wait_for_phase(playground, name, Phase::Succeeded).await;
+    wait_for_tags(playground, name, ["v2", "v1"]).await;
+    payload
+}
+
+async fn assert_second_member_counts_as_failed(playground: &Playground, name: &str) {
+    let is_failed = |status: &ClusterScopeRolloutStatus| {
+        let is_listed = status.clusters.iter().any(|cluster| cluster.name == WEST && cluster.state == "RolledBack");
+        is_listed && status.observed_generation == 3 && status.waiting_on.is_none()
+    };
+    let status = wait_for_status(playground, name, "to list the failed cluster", is_failed).await;
+    assert_eq!((status.counts.healthy, status.counts.failed), (1, 1));
+    let generation = ["-n", "shop", "get", "deploy", name, "-o=jsonpath={.metadata.generation}"];
+    assert_eq!(kubectl_on(playground, WEST, &generation).await, "3", "one update and one rollback");
 }
 
 #[test]
