@@ -372,9 +372,10 @@ fn rule_58_revision_that_degrades_after_success_is_rolled_back() {
 fn rule_94_rollback_window_opens_when_a_no_op_goes_on_to_update_a_cluster() {
     shared::TWO_WITH_PROMETHEUS.run(async |playground| {
         let name = "grown";
+        let [first, second] = <[String; 2]>::try_from(playground.member_names()).unwrap();
         playground.set_traffic_rules(&[(ALL_MEMBERS, HIGH_TRAFFIC)]).unwrap();
         let older = format!("app={}", samples::image("checkout", "v0"));
-        kubectl_on(playground, WEST, &["-n", "shop", "set", "image", "deploy/checkout", &older]).await;
+        kubectl_on(playground, &second, &["-n", "shop", "set", "image", "deploy/checkout", &older]).await;
         wait_for_rolled_out(playground, None, CHECKOUT).await;
         let strategy = "{canary: {steps: [{setWeight: 100}], soak: 5}}
   analysis: {interval: 5s, failureLimit: 0, successRate: {minimum: 99.5%}}
@@ -383,7 +384,7 @@ fn rule_94_rollback_window_opens_when_a_no_op_goes_on_to_update_a_cluster() {
         let has_window = |status: &ClusterScopeRolloutStatus| {
             status.rollback.as_ref().is_some_and(|rollback| rollback.window_ends_at.is_some())
         };
-        apply(playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, strategy)).await;
+        apply(playground, &rollout_of(name, &format!("targetClusters: [{first}]"), &payload, strategy)).await;
         assert!(!has_window(&wait_for_phase(playground, name, Phase::Succeeded).await));
 
         apply(playground, &rollout_of(name, SELECTOR, &payload, strategy)).await;
@@ -393,6 +394,6 @@ fn rule_94_rollback_window_opens_when_a_no_op_goes_on_to_update_a_cluster() {
         let is_restored = |status: &ClusterScopeRolloutStatus| status.counts.rolled_back > 0;
         wait_for_status(playground, name, "to roll back", is_restored).await;
         let image = ["-n", "shop", "get", "deploy/checkout", "-o=jsonpath={.spec.template.spec.containers[0].image}"];
-        wait_for_output(&member_kubectl(playground, WEST), &image, &samples::image("checkout", "v0")).await;
+        wait_for_output(&member_kubectl(playground, &second), &image, &samples::image("checkout", "v0")).await;
     });
 }
