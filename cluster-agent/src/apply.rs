@@ -162,6 +162,13 @@ impl Applier {
         self.save_stored(&mut ctx.stored).await
     }
 
+    /// Saves the state, unless the assignment has been replaced or the Lease is lost.
+    async fn save_if_current(&self, ctx: &mut SyncContext<'_>) -> Result<(), SyncError> {
+        self.check_fence(ctx.assignment).await?;
+        self.check_lease()?;
+        self.save_state(ctx).await
+    }
+
     async fn save_stored(&self, stored: &mut StoredState) -> Result<(), SyncError> {
         match cluster::limits::hold_responses(self.state_store.write(stored)).await {
             Ok(()) => Ok(()),

@@ -166,9 +166,7 @@ impl Applier {
     ) -> Result<(Assessment, Option<Instant>), SyncError> {
         let assignment = ctx.assignment;
         if must_save {
-            self.check_fence(assignment).await?;
-            self.check_lease()?;
-            self.save_state(ctx).await?;
+            self.save_if_current(ctx).await?;
         }
         if let Some(message) = fields::find_missing_target(&ctx.desired.objects, &ctx.live_objects) {
             return Ok((
@@ -255,9 +253,7 @@ impl Applier {
         let rejection = self.dry_run_rollback(ctx).await?;
         ctx.rollback_checked = Some(Box::new(ctx.assignment.with_rollback_rejection(rejection)));
         ctx.stored.state.rollback_checked = Some(ctx.desired.hash.clone());
-        self.check_fence(ctx.assignment).await?;
-        self.check_lease()?;
-        self.save_state(ctx).await
+        self.save_if_current(ctx).await
     }
 
     /// Finishes a reconcile once all objects are in sync.
@@ -296,9 +292,7 @@ impl Applier {
         {
             // Someone else has restored the objects, but not the pods.
             ctx.stored.state.config.exposed.clone_from(&ctx.config.exposed);
-            self.check_fence(assignment).await?;
-            self.check_lease()?;
-            self.save_state(ctx).await?;
+            self.save_if_current(ctx).await?;
         }
         Ok((Box::pin(self.recover_stateful_sets(ctx, assessment)).await?, None))
     }

@@ -48,7 +48,7 @@ impl ManifestDiff<'_> {
 
     /// Returns true if a user has undone a field that the rollout last wrote to an object, and now owns that field.
     ///
-    /// The next revision takes the field back. Otherwise, the fix after an undo would be rejected for a conflict.
+    /// The next revision overwrites the field. Otherwise, the fix after an undo would be rejected for a conflict.
     pub fn has_undone_field(&self, target: &DesiredObject) -> bool {
         let Some(applied) = self.state.find_last_applied(&target.object) else { return false };
         let Some((fields, live)) = applied.fields.as_ref().zip(self.live_objects.value(&target.object)) else {
@@ -60,9 +60,10 @@ impl ManifestDiff<'_> {
                 && saved.is_some_and(|saved| path.find(&saved.unpack()) == path.find(&live))
         };
         let set = applied.set.unpack();
-        let changed = set.changed_paths(&fields.unpack(), &set.project(&live));
+        let live_fields = set.project(&live);
+        let changed = set.changed_paths(&fields.unpack(), &live_fields);
         // A rollback to the same value ends the difference, but kubectl still shares the field.
-        let changing = set.changed_paths(&set.project(&target.next_content(&live)), &set.project(&live));
+        let changing = set.changed_paths(&set.project(&target.next_content(&live)), &live_fields);
         changed.iter().any(is_as_saved) || changed.iter().chain(&changing).any(|path| is_set_by_undo(&live, path))
     }
 

@@ -63,9 +63,7 @@ impl Applier {
             return Ok(());
         }
         ctx.stored.state.held = held;
-        self.check_fence(ctx.assignment).await?;
-        self.check_lease()?;
-        self.save_state(ctx).await
+        self.save_if_current(ctx).await
     }
 }
 

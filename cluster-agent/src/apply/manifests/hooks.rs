@@ -233,9 +233,7 @@ impl Applier {
             return Ok(());
         }
         ctx.stored.state.last_hook = Some(hook);
-        self.check_fence(ctx.assignment).await?;
-        self.check_lease()?;
-        self.save_state(ctx).await
+        self.save_if_current(ctx).await
     }
 
     async fn begin_event(&self, ctx: &mut SyncContext<'_>, event: HookEvent) -> Result<(), SyncError> {
@@ -247,9 +245,7 @@ impl Applier {
         let change = ctx.stored.state.applying.as_mut().filter(|change| change.hooks.as_ref() != Some(progress));
         let Some(change) = change else { return Ok(()) };
         change.hooks = Some(progress.clone());
-        self.check_fence(ctx.assignment).await?;
-        self.check_lease()?;
-        self.save_state(ctx).await
+        self.save_if_current(ctx).await
     }
 }
 

@@ -51,7 +51,7 @@ impl Applier {
             state.forget(object);
         }
         if assignment.effective_intent() == Intent::Apply {
-            // The first apply replaces the managed fields that tell who created the object.
+            // The first apply replaces the managed fields that record who created the object.
             for object in assignment.references().filter(|object| !assignment.hands_over(object)) {
                 if state.entry(&object).is_none()
                     && let Some(live) = objects.live_objects.get(&object)

@@ -48,9 +48,7 @@ impl Applier {
             return Ok(());
         }
         ctx.stored.state.record_applied(applied);
-        self.check_fence(ctx.assignment).await?;
-        self.check_lease()?;
-        self.save_state(ctx).await
+        self.save_if_current(ctx).await
     }
 }
 

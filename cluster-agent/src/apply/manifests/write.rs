@@ -136,9 +136,7 @@ impl Applier {
         }
         ctx.recorder().begin_change(&live_hash);
         ctx.stored.state.config.clone_from(&ctx.config);
-        self.check_fence(ctx.assignment).await?;
-        self.check_lease()?;
-        self.save_state(ctx).await
+        self.save_if_current(ctx).await
     }
 
     /// Carries out the three parts of a plan. A failure in one does not block the others.

@@ -76,6 +76,10 @@ pub enum PruneAction {
 
 /// Plans the objects of [`to_prune`](crate::apply::desired::DesiredObjects::to_prune), in the order of their deletion.
 pub fn plan_prunes(diff: &ManifestDiff<'_>, in_use: &InUse, neighbors: &dyn Neighbors) -> Vec<Prune> {
+    // Every sync calls this, and most have nothing to prune.
+    if diff.desired.to_prune.is_empty() {
+        return Vec::new();
+    }
     let mut objects = diff.desired.to_prune.clone();
     order::sort_for_deletion(&mut objects, Clone::clone);
     // A source stays if the object that reads it is retained.
@@ -196,7 +200,7 @@ fn defer_needed_objects(prunes: &mut [Prune], live_objects: &LiveObjects) {
     }
 }
 
-fn is_service(object: &ObjectRef) -> bool {
+pub(super) fn is_service(object: &ObjectRef) -> bool {
     object.group().is_empty() && object.kind == "Service"
 }
 

@@ -16,6 +16,7 @@ use serde_json::Value;
 
 pub use self::cut_off::CutOff;
 use self::pods::{Pods, Progress};
+use super::prune::is_service;
 use crate::apply::desired::{DesiredObject, DesiredObjects};
 use crate::apply::images::field_manager_name;
 use crate::apply::snapshot::ManifestState;
@@ -55,7 +56,7 @@ struct ServiceChange {
 impl ServiceChange {
     fn of(target: &DesiredObject, live_objects: &LiveObjects) -> Option<Self> {
         let object = &target.object;
-        if object.kind != "Service" || !object.group().is_empty() || target.is_field_patch {
+        if !is_service(object) || target.is_field_patch {
             return None;
         }
         let live = live_objects.value(object)?;

@@ -66,13 +66,13 @@ fn rule_31_resumed_fix_with_a_rolled_back_image_overtakes_a_stuck_rollback() {
 }
 
 #[test]
-fn rule_22_fix_takes_back_an_undone_field_after_a_revert() {
+fn rule_22_fix_overwrites_an_undone_field_after_a_revert() {
     let setup = Setup { content: Content::AppWithData, ..TWO_ROLLOUTS };
     assert_passes(setup, &[Release(Good), Rounds(3), Undo(0), Revert, Wait(10), Fix]);
 }
 
 #[test]
-fn rule_22_fix_takes_back_an_undone_field_after_a_fallback() {
+fn rule_22_fix_overwrites_an_undone_field_after_a_fallback() {
     assert_passes(
         TWO_ROLLOUTS,
         &[Release(Good), Deselect(1), Wait(190), Return(1), Wait(90), Undo(1), Act(Rollback), Fix],

@@ -28,12 +28,12 @@ pub(super) fn begin_deletion(draft: &mut Draft<'_>) {
     draft.emit_event(EventKind::Normal, "Deleting", message);
 }
 
-/// Returns whether the deletion takes any member back from a revision that is not accepted.
+/// Returns whether the deletion rolls any member back from a revision that is not accepted.
 fn has_updates_to_undo(draft: &Draft<'_>) -> bool {
     let Draft { state, inputs, .. } = draft;
-    let has_way_back = |record: &MemberRecord| state.accepted_run().is_some() || !state.may_uninstall_unasked(record);
+    let can_roll_back = |record: &MemberRecord| state.accepted_run().is_some() || !state.may_uninstall_unasked(record);
     let mut members = state.members.iter().filter(|(name, _)| inputs.has_agent(name));
-    !inputs.hub.is_orphaned && members.any(|(_, record)| state.has_unaccepted_update(record) && has_way_back(record))
+    !inputs.hub.is_orphaned && members.any(|(_, record)| state.has_unaccepted_update(record) && can_roll_back(record))
 }
 
 /// Withdraws all assignments. Releases the finalizer once the withdrawals are committed, and forgets each member when

@@ -94,7 +94,7 @@ fn observe_member(name: &MemberName, record: &MemberRecord, state: &RolloutState
         }
     } else if let Some(run) = run
         && let Some((assignment, report)) = current_report(run, name, record.phase, inputs)
-        && !record.has_other_pod_limit(assignment)
+        && !record.is_assignment_outdated(assignment)
     {
         // Time toward `minReadySeconds` counts only while the member is reachable and can still fail in the run.
         let min_ready = run.rules.min_ready();

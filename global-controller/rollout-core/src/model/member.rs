@@ -279,7 +279,7 @@ impl MemberRecord {
     }
 
     /// Returns whether an assignment has just been replaced by a promotion, or by the permission to delete. Its report no longer counts.
-    pub(crate) fn has_other_pod_limit(&self, assignment: &RolloutAssignmentSpec) -> bool {
+    pub(crate) fn is_assignment_outdated(&self, assignment: &RolloutAssignmentSpec) -> bool {
         let has_other_limit = assignment.pod_limit.as_deref() != self.pod_canary.as_ref().map(|canary| &canary.limit);
         let lacks_permission = assignment.manifests.as_ref().is_some_and(|manifests| !manifests.delete_deferred);
         self.phase.is_assigned() && (has_other_limit || (self.deletes_deferred && lacks_permission))

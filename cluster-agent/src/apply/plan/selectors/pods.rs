@@ -1,7 +1,7 @@
 //! Summarizes the pods of a rollout's workloads, as a Service sees them before and after a change.
 
-use crds::ObjectRef;
 use crds::pod_canary::bridge::{Labels, PodLabels, list_container_ports, template_labels};
+use crds::{ObjectRef, WorkloadKind};
 use serde_json::{Value, json};
 
 use crate::apply::desired::{DesiredObject, DesiredObjects};
@@ -100,7 +100,7 @@ impl Pods {
 }
 
 fn is_workload(object: &ObjectRef) -> bool {
-    object.group() == "apps" && matches!(object.kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet")
+    object.group() == "apps" && WorkloadKind::from_name(&object.kind).is_some()
 }
 
 fn outline_ports(workload: &Value) -> Value {
