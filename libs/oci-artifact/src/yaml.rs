@@ -102,6 +102,26 @@ mod tests {
     }
 
     #[test]
+    fn concatenated_files_may_each_start_with_a_byte_order_mark() {
+        let files = ["a: 1\n", "# Comment\nb: \"\u{feff}\"\n", "", "---\nc: 3\n"].map(|file| format!("\u{feff}{file}"));
+        for separator in ["---\n", "--- # Next\r\n"] {
+            let text = files.join(separator);
+            assert_eq!(documents(&text).unwrap(), [json!({"a": 1}), json!({"b": "\u{feff}"}), json!({"c": 3})]);
+            assert!(documents(&(text + "d: *e")).unwrap_err().to_string().starts_with("line 9: "));
+        }
+        assert!(documents("a: 1\n\u{feff}b: 2").is_err());
+    }
+
+    #[test]
+    fn different_keys_that_resolve_to_one_are_refused() {
+        for text in ["on: a\nx: b\ny: c", "1.1: a\nx: b\n1.10: c"] {
+            assert!(documents(text).unwrap_err().to_string().starts_with("line 3: "), "{text}");
+        }
+        let value: Value = from_str("{on: a, on: b, 'y': c, n: {y: d}}").unwrap();
+        assert_eq!(value, json!({"true": "b", "y": "c", "false": {"true": "d"}}));
+    }
+
+    #[test]
     fn written_values_are_read_back_unchanged() {
         let strings = ["yes", "N", "0644", "1e3", "~", "", "a\nb", "a\r\n", " a\nb", "<<", "\u{feff}a"];
         let map: Value = strings.into_iter().map(|text| (text, text)).collect();

@@ -17,12 +17,17 @@ const MAX_DEPTH: usize = 100;
 /// Anchors and aliases may copy this many bytes, plus [`COPY_FACTOR`] times the input, so that time stays linear.
 const COPY_ALLOWANCE: usize = 64 * 1024;
 const COPY_FACTOR: usize = 10;
-/// The memory of an anchor or a merged mapping, beyond its text.
+/// The memory of an anchor, a merged mapping or a key's spelling, beyond its text.
 const COPY_OVERHEAD: usize = 64;
 
 /// The documents of a YAML stream, each with its first line.
 pub(crate) struct Documents<'a> {
     parser: Parser<'a, StrInput<'a>>,
+    /// The text that `parser` reads, and the text after it. See [`split_at_byte_order_mark`].
+    part: &'a str,
+    rest: &'a str,
+    /// The number of lines before `part`.
+    line_offset: usize,
     line: usize,
     anchors: BTreeMap<usize, String>,
     /// The bytes that the current document has taken.
@@ -40,11 +45,12 @@ impl Iterator for Documents<'_> {
 
 impl<'a> Documents<'a> {
     pub(crate) fn new(text: &'a str) -> Self {
-        let mut options = Options::default();
-        options.set_emit_comments(false);
-        let parser = Parser::new_from_str_with_options(text, options);
+        let (part, rest) = split_at_byte_order_mark(text);
         Self {
-            parser,
+            parser: create_parser(part),
+            part,
+            rest,
+            line_offset: 0,
             line: 1,
             anchors: BTreeMap::new(),
             size: 0,
@@ -57,7 +63,12 @@ impl<'a> Documents<'a> {
         self.size = 0;
         loop {
             match self.next_event()? {
-                Event::StreamEnd => return Ok(None),
+                Event::StreamEnd if self.rest.is_empty() => return Ok(None),
+                Event::StreamEnd => {
+                    self.line_offset += self.part.matches('\n').count();
+                    (self.part, self.rest) = split_at_byte_order_mark(self.rest);
+                    self.parser = create_parser(self.part);
+                }
                 Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {}
                 event => return Ok(Some((self.line, self.read_node(event, 0)?))),
             }
@@ -68,11 +79,11 @@ impl<'a> Documents<'a> {
         match self.parser.next() {
             None => Ok(Event::StreamEnd),
             Some(Ok((event, span))) => {
-                self.line = span.start.line();
+                self.line = self.line_offset + span.start.line();
                 Ok(event)
             }
             Some(Err(error)) => {
-                self.line = error.marker().line();
+                self.line = self.line_offset + error.marker().line();
                 Err(match error.kind() {
                     ErrorKind::UnexpectedCharacter { .. } => Error::invalid("invalid YAML: unexpected character"),
                     kind => Error::Invalid(format!("invalid YAML: {kind}")),
@@ -123,11 +134,13 @@ impl<'a> Documents<'a> {
     fn read_mapping(&mut self, depth: usize) -> Result<String, Error> {
         let mut json = "{".to_owned();
         let (mut kinds, mut metadata) = (0, 0);
+        let mut spellings = BTreeMap::new();
         while let Some(event) = self.next_child()? {
             if matches!(event.scalar(), Some(("<<", ScalarStyle::Plain))) {
                 self.merge_into(&mut json, depth)?;
                 continue;
             }
+            let spelling = event.scalar().map(|(text, _)| text.to_owned());
             let key = self.read_node(event, depth)?;
             kinds += usize::from(key == "\"kind\"");
             metadata += usize::from(key == "\"metadata\"");
@@ -137,6 +150,15 @@ impl<'a> Documents<'a> {
             }
             if key.starts_with(['{', '[']) || key == "null" {
                 return Err(Error::invalid("a key is not a string; if this is a template, render it first"));
+            }
+            // To kubectl, `on` and `y` are both the key `true`, and it drops one of their values.
+            if let Some(spelling) = spelling.filter(|_| !key.starts_with('"')) {
+                self.charge(COPY_OVERHEAD)?;
+                if *spellings.entry(key.clone()).or_insert_with(|| spelling.clone()) != spelling {
+                    return Err(Error::invalid(
+                        "this key and an earlier one are the same boolean or number; quote both",
+                    ));
+                }
             }
             push_item(&mut json, &if key.starts_with('"') { key + ":" } else { format!("\"{key}\":") });
             let event = self.next_event()?;
@@ -175,6 +197,26 @@ impl<'a> Documents<'a> {
         self.copy_budget = remaining.ok_or(Error::TooLarge("YAML aliases expand to more than 10 times the input"))?;
         self.charge(bytes)
     }
+}
+
+fn create_parser(text: &str) -> Parser<'_, StrInput<'_>> {
+    let mut options = Options::default();
+    options.set_emit_comments(false);
+    Parser::new_from_str_with_options(text, options)
+}
+
+/// Returns the text before and after the first byte order mark that follows a `---` line, as in concatenated files.
+///
+/// YAML forbids a mark there, but kubectl splits a stream at these lines, and parses each part as a file.
+fn split_at_byte_order_mark(text: &str) -> (&str, &str) {
+    const MARK: &str = "\n\u{feff}";
+    for (index, _) in text.match_indices(MARK) {
+        let line = text[..index].rsplit('\n').next().unwrap_or_default();
+        if line.split('#').next().unwrap_or_default().trim_end() == "---" {
+            return (&text[..=index], &text[index + MARK.len()..]);
+        }
+    }
+    (text, "")
 }
 
 /// Appends to an open JSON array or object.
