@@ -1,14 +1,16 @@
 //! Finds the rollouts that kubectl skips in a directory, whose permissions would be missing from the values.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Result, bail};
 
-use crate::input::{has_manifest_extension, read_file};
+use crate::input::{read_file, walk_directory};
 
 /// Fails if a subdirectory of `path` has one of this project's objects.
 pub(super) fn check_subdirectories(path: &Path) -> Result<()> {
-    if let Some(file) = list_entries(path).filter(|entry| is_subdirectory(entry)).find_map(|dir| find_file(&dir)) {
+    // A file, a URL and an unreadable directory are left to kubectl.
+    let entries = walk_directory(path, &|dir| dir.read_dir().is_ok()).unwrap_or_default();
+    if let Some(file) = entries.iter().find(|entry| entry.parent() != Some(path) && has_hub_object(entry)) {
         bail!(
             "{} is in a subdirectory, so its permissions would be missing. To include the subdirectories, add -R. To skip \
              them, add --recursive=false",
@@ -18,28 +20,7 @@ pub(super) fn check_subdirectories(path: &Path) -> Result<()> {
     Ok(())
 }
 
-fn find_file(dir: &Path) -> Option<PathBuf> {
-    list_entries(dir).find_map(|entry| {
-        if is_subdirectory(&entry) { find_file(&entry) } else { has_hub_object(&entry).then_some(entry) }
-    })
-}
-
-/// Returns nothing for a file, a URL or an unreadable directory, which are left to kubectl.
-fn list_entries(dir: &Path) -> std::vec::IntoIter<PathBuf> {
-    let mut paths: Vec<_> = dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()).collect();
-    paths.sort();
-    paths.into_iter()
-}
-
-/// Like `kubectl -R`, follows no link to a directory.
-fn is_subdirectory(path: &Path) -> bool {
-    path.is_dir() && !path.is_symlink() && !path.ends_with(".git")
-}
-
 fn has_hub_object(file: &Path) -> bool {
-    if !has_manifest_extension(file) {
-        return false;
-    }
     let text = read_file(file).unwrap_or_default();
     oci_artifact::parse_manifests(&text).flatten().any(|manifest| manifest.object().group() == crds::GROUP)
 }

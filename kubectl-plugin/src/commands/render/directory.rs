@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use crds::Manifest;
 
 use super::record::is_rendered;
-use crate::input::{has_manifest_extension, read_file};
+use crate::input::{read_file, walk_directory};
 
 /// Files that mark a directory as the input of a tool, and the flag that runs the tool.
 const MARKER_FILES: [(&str, &str); 4] = [
@@ -63,25 +63,38 @@ fn has_payload(file: &Path) -> bool {
 /// Lists the files that can have manifests. Of a chart or an overlay, lists only the file that marks it. Adds the hidden
 /// entries that kubectl would read to `hidden`.
 fn list_files(dir: &Path, recursive: Option<bool>, hidden: &mut Vec<PathBuf>) -> Result<Vec<PathBuf>> {
-    if let Some(marker) = MARKER_FILES.iter().map(|(name, _)| dir.join(name)).find(|file| file.is_file()) {
+    if let Some(marker) = find_marker(dir) {
         return Ok(vec![marker]);
     }
-    let entries = dir.read_dir().and_then(Iterator::collect);
-    let mut entries: Vec<std::fs::DirEntry> = entries.with_context(|| format!("failed to read {}", dir.display()))?;
-    entries.sort_by_key(std::fs::DirEntry::file_name);
+    let should_enter = |dir: &Path| recursive != Some(false) && !is_hidden(dir) && find_marker(dir).is_none();
     let mut files = Vec::new();
-    for entry in entries {
-        let path = entry.path();
-        let is_hidden = entry.file_name().to_string_lossy().starts_with('.');
-        match (path.is_dir(), is_hidden) {
-            (true, true) if recursive == Some(true) && !path.ends_with(".git") => hidden.push(path),
-            (true, false) if recursive != Some(false) => files.extend(list_files(&path, recursive, hidden)?),
-            (false, true) if has_manifest_extension(&path) => hidden.push(path),
-            (false, false) if has_manifest_extension(&path) => files.push(path),
-            _ => {}
+    for path in walk_directory(dir, &should_enter)? {
+        match (path.is_dir(), is_hidden(&path)) {
+            (false, false) => files.push(path),
+            (false, true) => hidden.push(path),
+            (true, true) if recursive == Some(true) => hidden.push(path),
+            (true, false) if recursive != Some(false) => match find_marker(&path) {
+                Some(marker) => files.push(marker),
+                // Skipping the link would prune the objects behind it.
+                None => ensure!(
+                    !walk_directory(&path, &should_enter)?.iter().any(|file| !is_hidden(file) && has_payload(file)),
+                    "{} is a link to a directory, which kubectl apply -R skips. To include its files, link each of them \
+                     instead. To skip all subdirectories, add --recursive=false",
+                    path.display()
+                ),
+            },
+            (true, _) => {}
         }
     }
     Ok(files)
+}
+
+fn find_marker(dir: &Path) -> Option<PathBuf> {
+    MARKER_FILES.iter().map(|(name, _)| dir.join(name)).find(|file| file.is_file())
+}
+
+fn is_hidden(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'))
 }
 
 #[cfg(test)]
@@ -114,6 +127,24 @@ mod tests {
         let flat = create(&["a.yaml", "docs/README.md", ".github/ci.yaml"]);
         for suffix in ["", ".", "a.yaml"] {
             assert_eq!(read(&flat.path().join(suffix), None, None).unwrap(), ["a.yaml"], "{suffix}");
+        }
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn link_to_a_file_is_read_and_link_to_a_directory_with_manifests_is_refused() {
+        let dir = create(&["app/a.yaml", "shared/b.yaml", "docs/README.md"]);
+        let app = dir.path().join("app");
+        std::os::unix::fs::symlink("../shared/b.yaml", app.join("b.yaml")).unwrap();
+        std::os::unix::fs::symlink("../docs", app.join("docs")).unwrap();
+        assert_eq!(read(&app, Some(true), None).unwrap(), ["app/a.yaml", "shared/b.yaml"]);
+        for target in ["../shared", "."] {
+            std::os::unix::fs::symlink(target, app.join("link")).unwrap();
+            for recursive in [None, Some(true)] {
+                assert!(read(&app, recursive, None).unwrap_err().to_string().contains("link to a directory"));
+            }
+            assert_eq!(read(&app, Some(false), None).unwrap().len(), 2);
+            std::fs::remove_file(app.join("link")).unwrap();
         }
     }
 
