@@ -328,7 +328,8 @@ async fn helm_release_has_an_exact_version_and_only_the_values_of_the_user() {
     let (dir, shell) = shell_with_files(&files).await;
     let shell = serve_chart(&shell, dir.path(), Path::new("chart")).await;
     let render = "kubectl-clusterrollout render web --helm-release --chart web --repo http://ci:hunter@$HOST --version 1.x \
-                  -n shop -l env -f values.yaml --variant prod:env=prod:prod.yaml --variant other --set a=1 -- --set-string b=2";
+                  -n shop -l env -f values.yaml --variant prod:env=prod:prod.yaml --variant other --set a=1 \
+                  --public-values key -- --set-string b=2";
     let spec = render_spec(&shell, render).await;
     let nulls = &spec["manifests"][1];
     let name = nulls["metadata"]["name"].as_str().unwrap();
@@ -340,7 +341,33 @@ async fn helm_release_has_an_exact_version_and_only_the_values_of_the_user() {
     assert_eq!(release["chart"]["spec"]["version"], "1.0.0");
     assert_eq!(release["values"], json!({"a": 1, "b": "2", "list": [1, 2]}));
     assert_eq!(release["valuesFrom"], json!([{"kind": "ConfigMap", "name": name}]));
-    assert_contains_all(&shell.run("cat stderr").await, &[".key ends up in Secret shop/login", "secretRef"]);
+    assert_contains_all(&shell.run("cat stderr").await, &["secretRef"]);
+}
+
+#[tokio::test]
+async fn helm_release_takes_a_password_only_from_a_secret_in_the_cluster() {
+    let secret = config_map("login").replace("ConfigMap", "Secret")
+        + r#"stringData: {url: 'db://{{ .Values.db.user }}:{{ required "no password" .Values.db.password }}@db'}"#;
+    let files =
+        [("chart/templates/secret.yaml", secret.as_str()), ("values.yaml", "db: {user: orders, password: hunter}")];
+    let (dir, shell) = shell_with_files(&files).await;
+    let shell = serve_chart(&shell, dir.path(), Path::new("chart")).await;
+    let create = "kubectl-clusterrollout render web --helm-release --chart web --repo http://$HOST -n shop -l env \
+                  -f values.yaml --public-values db.user --output-file rollout.yaml";
+    let output = shell.run(&format!("! {create} && test ! -e rollout.yaml")).await;
+    assert_contains_all(&output, &["db.password ends up in Secret shop/login", "valuesFrom"]);
+    assert!(!output.contains("hunter") && !output.contains("db.user"), "{output}");
+
+    let reference = json!([{"kind": "Secret", "name": "db", "valuesKey": "password", "targetPath": "db.password"}]);
+    let script = format!(
+        r"sed -i s/hunter/placeholder/ values.yaml
+        {create} --public-values db.password
+        sed -i 's/releaseName: web/&\n      valuesFrom: {reference}/' rollout.yaml
+        kubectl-clusterrollout render --check rollout.yaml
+        kubectl-clusterrollout render --update rollout.yaml --set replicas=2"
+    );
+    shell.run(&script).await;
+    assert_eq!(render_spec(&shell, "cat rollout.yaml").await["manifests"][1]["spec"]["valuesFrom"], reference);
 }
 
 /// Flux runs a post-renderer with Kustomize.

@@ -43,9 +43,7 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
     let base = if arguments.reset_values { record::reset_values(&recorded) } else { recorded.clone() };
     let mut source = record::apply_flags(&base, &arguments.source, &dir)?;
     check_source(&source)?;
-    if source.chart.is_some() {
-        record::check_values_exist(&base, &dir)?;
-    }
+    record::check_paths_exist(&base, &source, &dir)?;
     let variants = variants::build_variants(&source)?;
     let (metadata, manifests) = if source.helm_release {
         render_helm_release(&mut source, &file).await?
@@ -165,6 +163,7 @@ fn check_source(source: &RenderSource) -> Result<()> {
         source.repo.is_some() || source.version.is_some() || !source.values.is_empty() || !source.set.is_empty();
     ensure!(source.chart.is_some() || !has_helm_options, "--repo, --version, --values and --set require --chart");
     ensure!(source.path.is_some() || source.recursive.is_none(), "--recursive requires --path");
+    ensure!(source.helm_release || source.public_values.is_empty(), "--public-values requires --helm-release");
     let has_registry_options = source.plain_http || source.ca_file.is_some();
     ensure!(
         source.push.is_some() || !has_registry_options,

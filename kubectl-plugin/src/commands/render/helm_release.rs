@@ -52,9 +52,7 @@ pub(super) async fn render(source: &RenderSource, chart: &RemoteChart, rollout: 
         let mut preview = render_chart(&source, name).await?;
         namespaces::set_namespaces(&mut preview, Some(namespace), &source.cluster_scoped)?;
         let values = values::merge(&source).await?;
-        for warning in values::list_warnings(&values, &preview) {
-            eprintln!("Warning: {warning}");
-        }
+        values::check_not_confidential(&values, &preview, &source.public_values)?;
         let [mut repository, mut release] = defaults.each_ref().map(|new| find_base(&previous, new, &variant.name));
         configure_repository(&mut repository, &source, chart)?;
         configure_release(&mut release, &source, chart, values)?;

@@ -75,17 +75,18 @@ pub(super) fn reset_values(recorded: &RenderSource) -> RenderSource {
     record
 }
 
-/// Fails if a recorded values file is gone. Helm's error would not say where the path comes from.
-pub(super) fn check_values_exist(recorded: &RenderSource, dir: &Path) -> Result<()> {
-    if recorded.chart.is_none() {
-        return Ok(());
-    }
-    let files = recorded.values.iter().chain(recorded.variants.iter().flat_map(|variant| &variant.paths));
-    for file in files.filter(|file| file.starts_with('.')) {
+/// Fails if `source` uses a recorded path that does not exist. The tool's error would not say where the path comes from.
+pub(super) fn check_paths_exist(recorded: &RenderSource, source: &RenderSource, dir: &Path) -> Result<()> {
+    let mut source = source.clone();
+    for location in locations(&mut recorded.clone()).filter(|location| location.starts_with('.')) {
+        let path = normalize(&dir.join(&*location));
         ensure!(
-            normalize(&dir.join(file)).exists(),
-            "the values file {file}, which the annotation {ANNOTATION} records, does not exist. Correct the path in the \
-             annotation, or add --reset-values and pass all values again"
+            path.exists() || locations(&mut source).all(|used| Path::new(used) != path),
+            "{} does not exist. The annotation {ANNOTATION} records it as {location}, which is relative to the rollout's \
+             file. If that file was moved or redirected to another directory, correct the paths in the annotation. To replace \
+             the source, pass --chart, --kustomize or --path. To replace the values files, add --reset-values and pass all \
+             values again",
+            path.display()
         );
     }
     Ok(())
@@ -193,6 +194,7 @@ pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &P
         variants: lists::merge_variants(&base.variants, &flags.variants, merge_paths)?,
         api_versions: lists::merge_words(&base.api_versions, &flags.api_versions),
         cluster_scoped: lists::merge_words(&base.cluster_scoped, &flags.cluster_scoped),
+        public_values: lists::merge_words(&base.public_values, &flags.public_values),
         args: lists::merge_words(&base.args, &flags.args),
         ..merged.clone()
     })
@@ -389,6 +391,12 @@ mod tests {
     }
 
     #[test]
+    fn public_values_are_recorded_and_add_up() {
+        let recorded = format(&build(&parse("{chart: web, publicValues: [a]}"), Path::new("/")));
+        assert_eq!(apply(&recorded, &parse("publicValues: [b]")).unwrap().public_values, ["a", "b"]);
+    }
+
+    #[test]
     fn unrecorded_values_must_be_given_again() {
         let recorded = "{chart: web, requiredFlags: [--set a, --set b]}";
         let set = |text: &str| RenderSource { set: vec![text.into()], ..RenderSource::default() };
@@ -476,12 +484,24 @@ mod tests {
     }
 
     #[test]
-    fn missing_values_file_is_traced_to_the_record() {
+    fn missing_path_is_traced_to_the_record_unless_a_flag_replaces_it() {
         let dir = find_directory(None).unwrap();
-        check_values_exist(&parse("{chart: web, values: [./Cargo.toml, 'https://example.com/a']}"), &dir).unwrap();
-        for text in ["{chart: web, values: [./gone]}", "{chart: web, variants: [{name: p, paths: [./gone]}]}"] {
-            let error = check_values_exist(&parse(text), &dir).unwrap_err().to_string();
+        let check = |recorded: &str, flags: &str| {
+            let recorded = parse(recorded);
+            check_paths_exist(&recorded, &apply_flags(&recorded, &parse(flags), &dir).unwrap(), &dir)
+        };
+        check("{chart: web, values: [./Cargo.toml, 'https://example.com/a']}", "{}").unwrap();
+        for text in [
+            "{chart: web, values: [./gone]}",
+            "{chart: web, variants: [{name: p, paths: [./gone]}]}",
+            "chart: ./gone",
+            "kustomize: ./gone",
+            "path: ./gone",
+        ] {
+            let error = check(text, "{}").unwrap_err().to_string();
             assert!(error.contains(ANNOTATION) && error.contains("--reset-values"), "{error}");
         }
+        check("path: ./gone", "path: src").unwrap();
+        check("{chart: web, values: [./gone]}", "path: src").unwrap();
     }
 }

@@ -1,6 +1,6 @@
 //! Computes the values of a `HelmRelease`. No message contains a value.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use crds::Manifest;
 use k8s_openapi::ByteString;
 use serde::Deserialize as _;
@@ -31,26 +31,32 @@ pub(super) async fn merge(source: &RenderSource) -> Result<Value> {
     serde_json::from_str(&json.unwrap_or_default()).context("failed to parse the values that helm printed")
 }
 
-/// Names the values that the chart writes into a Secret.
-pub(super) fn list_warnings(values: &Value, preview: &[Manifest]) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for (path, value) in list_leaves(values, "") {
+/// Fails if the chart writes a value into a Secret, unless `public` has the value's path.
+pub(super) fn check_not_confidential(values: &Value, preview: &[Manifest], public: &[String]) -> Result<()> {
+    let mut found = Vec::new();
+    for (path, value) in list_leaves(values, "").into_iter().filter(|(path, _)| !public.contains(path)) {
         if let Some(secret) = preview.iter().find(|manifest| is_in_secret(value, manifest)) {
-            warnings.push(format!(
-                "the value {path} ends up in {}, but anyone who can read the rollout can read it. If it is confidential, \
-                 remove it, and add spec.valuesFrom to the HelmRelease.",
-                secret.object()
-            ));
+            found.push(format!("{path} ends up in {}", secret.object()));
         }
     }
-    warnings
+    ensure!(
+        found.is_empty(),
+        "anyone who can read the rollout could read these values:\n  {}\n\
+         Remove a confidential value, and keep it in a Secret in each cluster. Then add `valuesFrom: [{{kind: Secret, name: \
+         NAME}}]` to the spec of the HelmRelease in the output, which --update keeps.\n\
+         If the chart requires the value, pass a placeholder, and override it with valuesKey and targetPath in that entry.\n\
+         For a placeholder or another value that is not confidential, add --public-values PATH",
+        found.join("\n  ")
+    );
+    Ok(())
 }
 
-/// Returns each scalar with its path, such as `.users[0].password`.
+/// Returns each scalar with its path, such as `users[0].password`.
 fn list_leaves<'a>(value: &'a Value, path: &str) -> Vec<(String, &'a Value)> {
     match value {
         Value::Object(fields) => {
-            fields.iter().flat_map(|(key, field)| list_leaves(field, &format!("{path}.{key}"))).collect()
+            let dot = if path.is_empty() { "" } else { "." };
+            fields.iter().flat_map(|(key, field)| list_leaves(field, &format!("{path}{dot}{key}"))).collect()
         }
         Value::Array(items) => {
             items.iter().enumerate().flat_map(|(index, item)| list_leaves(item, &format!("{path}[{index}]"))).collect()
@@ -85,13 +91,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_name_values_in_secrets() {
+    fn values_in_secrets_are_refused_unless_each_is_named_as_public() {
         let secret = json!({"apiVersion": "v1", "kind": "Secret", "data": {"a": "eA==", "b": ""},
             "stringData": {"url": "db://app:hunter@db1"}});
         let values = json!({"a": "x", "b": [{"c": "hunter"}], "d": "eA==", "e": null, "replicas": 1, "empty": ""});
-        let warnings = list_warnings(&values, &[Manifest(secret)]);
-        let paths: Vec<_> = warnings.iter().map(|warning| warning.split(' ').nth(2).unwrap()).collect();
-        assert_eq!(paths, [".a", ".b[0].c", ".d"]);
-        assert!(!warnings.concat().contains("hunter"));
+        let preview = [Manifest(secret)];
+        let check = |public: [&str; 3]| check_not_confidential(&values, &preview, &public.map(str::to_owned));
+        let error = check(["b", "b[0]", "replicas"]).unwrap_err().to_string();
+        let paths: Vec<_> = error.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
+        assert_eq!(paths, ["a", "b[0].c", "d"]);
+        assert!(error.contains("valuesFrom") && !error.contains("hunter"), "{error}");
+        check(["a", "b[0].c", "d"]).unwrap();
     }
 }
