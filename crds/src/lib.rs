@@ -69,6 +69,7 @@ pub use v1alpha1::assignment::change_log::{AppliedChange, ChangeKind, ChangeLog,
 pub use v1alpha1::assignment::deadline::{Deadline, DeadlineState, OnDeadline};
 pub use v1alpha1::assignment::drift::OnDrift;
 pub use v1alpha1::assignment::evidence::PodEvidence;
+pub use v1alpha1::assignment::image_build::{ImageBuild, ImageBuilds};
 pub use v1alpha1::assignment::inherited::{DeletedRollout, PreviousStateOrigin};
 pub use v1alpha1::assignment::on_behalf_of::OnBehalfOf;
 pub use v1alpha1::assignment::pod_canary::{CanaryPods, PodCanarySupport, PodGroup, PodLimit};

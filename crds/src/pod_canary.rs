@@ -162,6 +162,11 @@ pub fn is_used_by(object: &Value, workload: &Value) -> bool {
     }
 }
 
+/// Returns true if the pods of `workload` name `object`, so that they cannot start without it.
+pub fn is_referenced_by(object: &Value, workload: &Value) -> bool {
+    matches!(object["kind"].as_str(), Some("ConfigMap" | "ServiceAccount")) && is_used_by(object, workload)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+fba0104b
+    rollout.example.com/release: 0.1.0+467c6355
   name: rolloutactions.rollout.example.com
 spec:
   group: rollout.example.com
@@ -77,7 +77,7 @@ spec:
                   whose failure was tolerated or that failed to catch up, or restarts expired deadlines. Resume: continues a run
                   that waits with reason RecordsUnreadable, StoreRebuilt, EarlierRevisionRejected, RollbackBlocked, NoRequestMetrics, BaselineFailing,
                   UnchangedClustersFailing, PodCanaryUnsupported, PodCanaryNoTraffic, TrafficDropped, SlowerThanBaseline,
-                  ManualUndo, DeletionUnconfirmed or EarlierStageFailing. AcceptHub: accepts the current state of the hub, which releases all rollouts that are on hold
+                  ManualUndo, DeletionUnconfirmed, TagMoved or EarlierStageFailing. AcceptHub: accepts the current state of the hub, which releases all rollouts that are on hold
                   with reason HubRestored.
                   Rollback: rejects a revision, during its run or after it, and rolls back every cluster that has it. For a first
                   installation of manifests, this deletes the objects that it created. Expedite: takes a revision past the queue,

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+ec056817
+    rollout.example.com/release: 0.1.0+b5c4d2a4
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -463,6 +463,40 @@ spec:
                 description: The images or objects that the cluster had before this rollout first updated it. Rollback restores them.
                 nullable: true
                 properties:
+                  builds:
+                    description: The builds that the pods ran. The agent needs them if it has lost its own records. At most 3 KiB.
+                    items:
+                      description: The build that one container of a workload runs.
+                      properties:
+                        ambiguous:
+                          description: Whether another cluster may report another digest for the same build.
+                          type: boolean
+                        changed:
+                          description: Whether the container is known to have run another build before the update.
+                          type: boolean
+                        container:
+                          default: ''
+                          description: The name of the container or init container.
+                          maxLength: 3072
+                          type: string
+                        digest:
+                          default: ''
+                          description: The digest in the imageID of the pods.
+                          maxLength: 3072
+                          type: string
+                        image:
+                          default: ''
+                          description: The image in the pod template.
+                          maxLength: 3072
+                          type: string
+                        workload:
+                          default: ''
+                          description: The workload, as KIND NAMESPACE/NAME. A custom resource has no kind.
+                          maxLength: 3072
+                          type: string
+                      type: object
+                    maxItems: 64
+                    type: array
                   healthy:
                     description: Whether the workload was healthy.
                     type: boolean
@@ -498,6 +532,42 @@ spec:
                 - images
                 - uid
                 type: object
+              rejectedBuilds:
+                description: |-
+                  The builds that unaccepted revisions have introduced. Set for Rollback, and if the cluster returns to the accepted
+                  revision. A pod that runs one of them shows that its tag has moved. At most 3 KiB.
+                items:
+                  description: The build that one container of a workload runs.
+                  properties:
+                    ambiguous:
+                      description: Whether another cluster may report another digest for the same build.
+                      type: boolean
+                    changed:
+                      description: Whether the container is known to have run another build before the update.
+                      type: boolean
+                    container:
+                      default: ''
+                      description: The name of the container or init container.
+                      maxLength: 3072
+                      type: string
+                    digest:
+                      default: ''
+                      description: The digest in the imageID of the pods.
+                      maxLength: 3072
+                      type: string
+                    image:
+                      default: ''
+                      description: The image in the pod template.
+                      maxLength: 3072
+                      type: string
+                    workload:
+                      default: ''
+                      description: The workload, as KIND NAMESPACE/NAME. A custom resource has no kind.
+                      maxLength: 3072
+                      type: string
+                  type: object
+                maxItems: 64
+                type: array
               retainSnapshot:
                 description: |-
                   Whether the agent retains its snapshot of the previous state for a rollout that replaces this one. Used only with
@@ -859,6 +929,42 @@ spec:
                     description: The number of pods that have been ready for long enough to be available.
                     format: int32
                     type: integer
+                  builds:
+                    description: |-
+                      With Observe, the builds that the pods run. With Apply, those that the update has pulled. With
+                      Rollback, those of rejectedBuilds that a restored workload runs. At most 3 KiB.
+                    items:
+                      description: The build that one container of a workload runs.
+                      properties:
+                        ambiguous:
+                          description: Whether another cluster may report another digest for the same build.
+                          type: boolean
+                        changed:
+                          description: Whether the container is known to have run another build before the update.
+                          type: boolean
+                        container:
+                          default: ''
+                          description: The name of the container or init container.
+                          maxLength: 3072
+                          type: string
+                        digest:
+                          default: ''
+                          description: The digest in the imageID of the pods.
+                          maxLength: 3072
+                          type: string
+                        image:
+                          default: ''
+                          description: The image in the pod template.
+                          maxLength: 3072
+                          type: string
+                        workload:
+                          default: ''
+                          description: The workload, as KIND NAMESPACE/NAME. A custom resource has no kind.
+                          maxLength: 3072
+                          type: string
+                      type: object
+                    maxItems: 64
+                    type: array
                   canaries:
                     description: The workloads whose update is held at podLimit. The pod counts of such a Deployment cover only its canary. At most 32.
                     items:
@@ -1314,7 +1420,7 @@ spec:
                     maxItems: 32
                     type: array
                   builds:
-                    description: The builds that the pods ran before the update, for images without a digest. At most 128.
+                    description: The builds that the pods ran before the update. At most 128.
                     items:
                       description: What one container of a workload ran before its update.
                       properties:
@@ -1333,7 +1439,7 @@ spec:
                           type: array
                         image:
                           default: ''
-                          description: The image in the pod template, which has no digest.
+                          description: The image in the pod template, without its digest.
                           maxLength: 512
                           type: string
                         local:
@@ -1413,6 +1519,11 @@ spec:
                   hadHiddenFault:
                     description: Whether Argo CD or Flux reported unhealthy workloads before the update, whose pods the agent cannot see.
                     type: boolean
+                  liveRevision:
+                    description: The revision that the agent last applied or restored. Set only for manifests and fields.
+                    maxLength: 64
+                    nullable: true
+                    type: string
                   stuckSyncs:
                     additionalProperties:
                       type: string

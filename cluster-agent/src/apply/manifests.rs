@@ -12,6 +12,7 @@ pub(crate) mod permissions;
 mod read;
 mod recreated;
 mod replace;
+mod rewound;
 mod secrets;
 mod unreadable;
 mod write;
@@ -56,6 +57,9 @@ impl Applier {
             Ok(ctx) => ctx,
             Err(rejection) => return Ok(self.reject(assignment, None, &rejection)),
         };
+        if let Some(assessment) = ctx.find_rewind() {
+            return Ok(assessment.into());
+        }
         ctx.plan_config_restarts();
         self.find_existing_secrets(&mut ctx).await;
         if let Some(error) = ctx.take_blocking_error() {
@@ -74,6 +78,7 @@ impl Applier {
         let without_snapshot = || WorkloadObservation { snapshot: None, ..ctx.diff().health().observation };
         match result {
             Ok((mut assessment, requeue_at)) => {
+                ctx.record_live_revision(&mut assessment);
                 if let Some(observed) = &mut assessment.workload {
                     ctx.describe_previous_state(observed);
                     if assessment.outcome == ReportOutcome::Observed {

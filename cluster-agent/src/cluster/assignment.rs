@@ -126,12 +126,23 @@ impl Assignment {
         self.effective_intent() == Intent::Rollback || self.spec.manifests.iter().any(|all| all.skip_hooks)
     }
 
-    /// Returns true for a rollback, and for manifests with which the accepted revision replaces a rejected one.
-    pub fn restores_builds(&self) -> bool {
+    /// Returns true if the accepted revision replaces a rejected one.
+    pub fn is_fallback(&self) -> bool {
         let spec = &self.spec;
-        let replaces_other = spec.running_revision.as_ref().is_some_and(|running| *running != spec.revision);
-        self.effective_intent() == Intent::Rollback
-            || (spec.intent == Intent::Apply && spec.accepted && replaces_other && self.returns_to_earlier_state())
+        spec.accepted
+            && self.effective_intent() != Intent::Rollback
+            && spec.running_revision.as_ref().is_some_and(|running| *running != spec.revision)
+            && (self.returns_to_earlier_state() || !spec.rejected_builds.is_empty())
+    }
+
+    /// Returns the pinned builds that the desired state must keep.
+    ///
+    /// They outlast the rollback for the revision that it restored. Otherwise, a revert of the spec to that revision would
+    /// pull the rejected build again.
+    pub fn pins(&self) -> impl Iterator<Item = &crds::ContainerBuild> {
+        let is_rollback = self.effective_intent() == Intent::Rollback;
+        let pinned = self.builds().iter().filter(|build| build.pinned);
+        pinned.filter(move |build| is_rollback || build.revision.as_ref() == Some(&self.spec.revision))
     }
 
     /// Returns true if a container must keep its `live` image, which is `image` with a digest. The agent's record of such a

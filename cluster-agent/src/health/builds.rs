@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crds::{ContainerBuild, WorkloadKind, WorkloadRecords};
+use crds::{ContainerBuild, ImageBuild, ImageBuilds, WorkloadKind, WorkloadRecords};
 
 use super::footprint::PodSet;
 use super::pods::PodFacts;
@@ -28,19 +28,60 @@ impl PodSet {
 ///
 /// Each container also keeps the latest of its `earlier` records that has another image. If v3 is observed and aborted, a
 /// rollback of v2 still needs the build of v1.
-pub fn record(earlier: &[ContainerBuild], set: &PodSet, pods: &[PodFacts]) -> Vec<ContainerBuild> {
+///
+/// Pods that run a `rejected` build do not replace the record of their image.
+pub fn record(
+    earlier: &[ContainerBuild],
+    rejected: &[ImageBuild],
+    set: &PodSet,
+    pods: &[PodFacts],
+) -> Vec<ContainerBuild> {
     let workload = set.key();
     let mut builds = Vec::new();
     for (container, image) in &set.images {
-        builds.extend(record_container(set, container, pods));
+        let tag = without_digest(image);
         let mut own = earlier.iter().filter(|build| build.workload == workload && build.container == *container);
-        builds.extend(own.find(|build| build.image != *image).cloned());
+        let same = own.clone().find(|build| build.image == tag);
+        let current = record_container(set, container, pods);
+        let is_pinned = same.is_some_and(|same| same.pinned_image().as_ref() == Some(image));
+        if is_pinned || current.as_ref().is_some_and(|current| is_rejected(current, rejected)) {
+            builds.extend(same.cloned());
+        } else {
+            builds.extend(current);
+        }
+        builds.extend(own.find(|build| build.image != tag).cloned());
     }
     builds
 }
 
+/// Returns true if most pods ran one of the `rejected` builds.
+pub fn is_rejected(build: &ContainerBuild, rejected: &[ImageBuild]) -> bool {
+    rejected.iter().any(|one| build.is_of_container(one) && build.digests.first() == Some(&one.digest))
+}
+
+/// Returns what the hub keeps of the records: the main build of each container, under its latest image.
+pub fn summarize(builds: &[ContainerBuild]) -> ImageBuilds {
+    let containers = builds.chunk_by(|one, next| one.workload == next.workload && one.container == next.container);
+    let latest = containers.filter_map(<[_]>::first);
+    ImageBuild::collect(latest.filter(|build| !build.local).filter_map(ContainerBuild::main_build))
+}
+
+/// Restores the records from the hub's copy, if they were lost or come from a backup. `sets` must not be updated yet.
+pub fn recover(builds: &mut Vec<ContainerBuild>, missing: &[&ImageBuild], sets: &[PodSet]) {
+    for &kept in missing {
+        let ImageBuild { workload, container, image, digest, .. } = kept.clone();
+        builds.retain(|build| !build.is_of_container(kept) || build.image != image);
+        let template =
+            sets.iter().find(|set| set.key() == workload).map(|set| set.template.clone()).unwrap_or_default();
+        let digests = vec![digest];
+        builds.insert(0, ContainerBuild { workload, container, image, digests, template, ..ContainerBuild::default() });
+    }
+    truncate(builds);
+}
+
 fn record_container(set: &PodSet, container: &str, pods: &[PodFacts]) -> Option<ContainerBuild> {
-    let image = set.images.get(container).filter(|image| !image.contains('@'))?;
+    // If `latest@sha256:…` is left from an earlier rollback, a fallback to `latest` needs that build.
+    let image = without_digest(set.images.get(container)?);
     let mut running: Vec<_> = list_started(container, pods).collect();
     // If all pods have the current template, another image is the work of an admission policy.
     let is_rolling = set.counts.as_ref().is_none_or(|counts| counts.outdated() > 0);
@@ -66,7 +107,7 @@ fn record_container(set: &PodSet, container: &str, pods: &[PodFacts]) -> Option<
     Some(ContainerBuild {
         workload: set.key(),
         container: container.to_owned(),
-        image: image.clone(),
+        image: image.to_owned(),
         pod_image: (pod_image != image).then(|| pod_image.to_owned()),
         digests: digests.into_iter().take(ContainerBuild::MAX_DIGESTS).cloned().collect(),
         local,
@@ -109,15 +150,62 @@ pub enum Verdict {
     Blocked(String),
 }
 
-/// Returns true if a rollback of the workload must restore this build.
+/// What a member that returns to an earlier state must not run.
+#[derive(Clone, Copy, Debug)]
+pub struct Check<'a> {
+    /// Whether the workloads that the update has replaced must run the recorded builds, and no other.
+    pub is_restoring: bool,
+    /// The builds that unaccepted revisions have introduced.
+    pub rejected: &'a [ImageBuild],
+}
+
+impl Check<'_> {
+    /// Returns true if the pods of a workload have to be listed.
+    pub fn covers(self, recorded: &[ContainerBuild], set: &PodSet) -> bool {
+        let workload = set.key();
+        self.rejected.iter().any(|build| build.workload == workload)
+            || (self.is_restoring && recorded.iter().any(|build| build.replaced && applies_to(build, set)))
+    }
+
+    /// Returns the rejected builds that a workload runs under its restored images, each with one of its pods.
+    ///
+    /// A build that the workload already ran before the update is left out.
+    pub fn find_rejected(
+        self,
+        recorded: &[ContainerBuild],
+        set: &PodSet,
+        pods: &[PodFacts],
+    ) -> Vec<(ImageBuild, String)> {
+        let workload = set.key();
+        let mut found = Vec::new();
+        for rejected in self.rejected.iter().filter(|build| build.workload == workload) {
+            let Some(image) = set.images.get(&rejected.container) else { continue };
+            let mut own = recorded.iter().filter(|build| build.is_of_container(rejected) && applies_to(build, set));
+            if own.any(|build| build.digests.contains(&rejected.digest)) {
+                continue;
+            }
+            let mut started = list_started(&rejected.container, pods);
+            let pod =
+                started.find(|(_, one)| one.digest == rejected.digest && one.has_tag_of(image) && !image.contains('@'));
+            found.extend(
+                pod.map(|(pod, _)| (ImageBuild { image: image.clone(), ..rejected.clone() }, pod.name.clone())),
+            );
+        }
+        found
+    }
+}
+
+/// Returns true if the workload has the image of this record.
 pub fn applies_to(build: &ContainerBuild, set: &PodSet) -> bool {
-    build.replaced
-        && set.images.get(&build.container).is_some_and(|image| build.is_for_image(image))
-        && build.workload == set.key()
+    set.images.get(&build.container).is_some_and(|image| build.is_for_image(image)) && build.workload == set.key()
 }
 
 /// Judges the pods of a workload that has its previous template again, including any pin.
-pub fn judge(build: &ContainerBuild, set: &PodSet, pods: &[PodFacts]) -> Verdict {
+pub fn judge(build: &ContainerBuild, check: Check<'_>, set: &PodSet, pods: &[PodFacts]) -> Verdict {
+    let allows_others = !check.is_restoring || !build.replaced;
+    let is_unwanted = |digest: &String| {
+        !allows_others || check.rejected.iter().any(|one| build.is_of_container(one) && one.digest == *digest)
+    };
     let Some(main) = build.digests.first() else { return Verdict::Restored };
     let pod_image = build.pod_image.as_ref().unwrap_or(&build.image);
     let mut recorded = Vec::new();
@@ -131,12 +219,12 @@ pub fn judge(build: &ContainerBuild, set: &PodSet, pods: &[PodFacts]) -> Verdict
         let is_comparable = running.is_local == build.local && without_digest(&running.image) == pod_image;
         if is_main || build.digests.contains(&running.digest) {
             recorded.push(pod);
-        } else if is_comparable {
+        } else if is_comparable && is_unwanted(&running.digest) {
             others.push(pod);
         }
     }
     // One old pod may have had the new build. Nodes of another architecture also add a digest, but leave the main one.
-    if is_settled(set) && !has_main {
+    if is_settled(set) && !has_main && !allows_others {
         others.append(&mut recorded);
     }
     let Some(name) = others.first().map(|pod| pod.name.clone()) else { return Verdict::Restored };
@@ -154,7 +242,8 @@ pub fn judge(build: &ContainerBuild, set: &PodSet, pods: &[PodFacts]) -> Verdict
     }
 }
 
-fn list_started<'a>(
+/// Returns the pods that stay and have started a container, each with its build.
+pub(super) fn list_started<'a>(
     container: &'a str,
     pods: &'a [PodFacts],
 ) -> impl Iterator<Item = (&'a PodFacts, &'a RunningBuild)> {

@@ -101,6 +101,7 @@ pub(crate) fn manifest_assignment() -> RolloutAssignment {
         snapshot: Some("before".to_owned()),
         matched_revision: None,
         revision: None,
+        builds: crds::ImageBuilds::default(),
     });
     assignment
 }

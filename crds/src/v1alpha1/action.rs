@@ -99,7 +99,7 @@ pub struct RolloutActionSpec {
     /// whose failure was tolerated or that failed to catch up, or restarts expired deadlines. Resume: continues a run
     /// that waits with reason RecordsUnreadable, StoreRebuilt, EarlierRevisionRejected, RollbackBlocked, NoRequestMetrics, BaselineFailing,
     /// UnchangedClustersFailing, PodCanaryUnsupported, PodCanaryNoTraffic, TrafficDropped, SlowerThanBaseline,
-    /// ManualUndo, DeletionUnconfirmed or EarlierStageFailing. AcceptHub: accepts the current state of the hub, which releases all rollouts that are on hold
+    /// ManualUndo, DeletionUnconfirmed, TagMoved or EarlierStageFailing. AcceptHub: accepts the current state of the hub, which releases all rollouts that are on hold
     /// with reason HubRestored.
     /// Rollback: rejects a revision, during its run or after it, and rolls back every cluster that has it. For a first
     /// installation of manifests, this deletes the objects that it created. Expedite: takes a revision past the queue,

@@ -7,6 +7,7 @@ pub(crate) mod change_log;
 pub(crate) mod deadline;
 pub(crate) mod drift;
 pub(crate) mod evidence;
+pub(crate) mod image_build;
 pub(crate) mod inherited;
 pub(crate) mod on_behalf_of;
 pub(crate) mod pod_canary;
@@ -23,8 +24,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AssignedManifests, CLUSTER_PLACEHOLDER, CopyOnWrite, Deadline, OnBehalfOf, OnDeadline, OnDrift, PodState,
-    PreviousStateOrigin, Revision, WorkloadKind, images_hash,
+    AssignedManifests, CLUSTER_PLACEHOLDER, CopyOnWrite, Deadline, ImageBuild, ImageBuilds, OnBehalfOf, OnDeadline,
+    OnDrift, PodState, PreviousStateOrigin, Revision, WorkloadKind, images_hash,
 };
 
 /// The revision that one member cluster should run for one rollout. The object is named after the rollout. On the hub,
@@ -95,6 +96,11 @@ pub struct RolloutAssignmentSpec {
     /// rollout applied. Otherwise the agent restores nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inherited: Option<CopyOnWrite<PreviousStateOrigin>>,
+    /// The builds that unaccepted revisions have introduced. Set for Rollback, and if the cluster returns to the accepted
+    /// revision. A pod that runs one of them shows that its tag has moved. At most 3 KiB.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = ImageBuild::MAX_LIST_ITEMS))]
+    pub rejected_builds: ImageBuilds,
     /// Whether the agent retains its snapshot of the previous state for a rollout that replaces this one. Used only with
     /// Withdraw. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -228,14 +234,18 @@ pub struct PreviousState {
     /// The revision that the rollout had applied before, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<Revision>,
+    /// The builds that the pods ran. The agent needs them if it has lost its own records. At most 3 KiB.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = ImageBuild::MAX_LIST_ITEMS))]
+    pub builds: ImageBuilds,
 }
 
 impl PreviousState {
     /// Creates the previous state from an observation for an assignment of `revision`.
     pub fn from_observation(observed: &WorkloadObservation, revision: &Revision) -> Self {
-        let WorkloadObservation { uid, images, healthy, snapshot, .. } = observed.clone();
+        let WorkloadObservation { uid, images, healthy, snapshot, builds, .. } = observed.clone();
         let matched_revision = observed.matches_payload.then(|| revision.clone());
-        Self { uid, images, healthy, snapshot, matched_revision, revision: None }
+        Self { uid, images, healthy, snapshot, matched_revision, revision: None, builds }
     }
 }
 
@@ -385,7 +395,8 @@ pub enum ReportOutcome {
     UpdateBlocked,
     /// The images are applied and the workload is healthy.
     Healthy,
-    /// Nothing was applied because the workload no longer has the images that were observed.
+    /// Nothing was applied because the workload no longer has the images that were observed, or because the cluster is
+    /// older than the state that a rollback restores.
     PreviousChanged,
     /// Nothing was applied because the workload or one of its containers does not exist.
     WorkloadMissing,
@@ -463,6 +474,11 @@ pub struct WorkloadObservation {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     pub rewritten: BTreeMap<String, String>,
+    /// With Observe, the builds that the pods run. With Apply, those that the update has pulled. With
+    /// Rollback, those of rejectedBuilds that a restored workload runs. At most 3 KiB.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = ImageBuild::MAX_LIST_ITEMS))]
+    pub builds: ImageBuilds,
     /// The number of desired pods.
     pub desired: i32,
     /// The number of pods that use the current template.
@@ -585,6 +601,17 @@ impl WorkloadObservation {
             self.serving && !self.scaled_to_zero
         }
     }
+}
+
+/// Returns how many of the first items fit in `max_bytes` of JSON.
+fn count_fitting(items: &[impl Serialize], max_bytes: usize) -> usize {
+    let mut bytes = 0;
+    let fitting = items.iter().take_while(|item| {
+        // Serializing plain data cannot fail.
+        bytes += serde_json::to_vec(item).unwrap_or_default().len();
+        bytes <= max_bytes
+    });
+    fitting.count()
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref)] // Signature required by serde.

@@ -72,10 +72,14 @@ impl ObjectRef {
 
     /// Returns the object's identity without its API version, such as `Deployment.apps/shop/checkout` or `Namespace//shop`.
     pub fn key(&self) -> String {
-        let Self { api_version: _, kind, namespace, name } = self;
+        format!("{}/{}/{}", self.qualified_kind(), self.namespace, self.name)
+    }
+
+    /// Returns the kind with its API group, such as `Deployment.apps`.
+    pub fn qualified_kind(&self) -> String {
         match self.group() {
-            "" => format!("{kind}/{namespace}/{name}"),
-            group => format!("{kind}.{group}/{namespace}/{name}"),
+            "" => self.kind.clone(),
+            group => format!("{}.{group}", self.kind),
         }
     }
 

@@ -177,6 +177,8 @@ reasons! {
         UpdateBlocked: Hold, Itself, Public, "Update blocked";
         RollbackBlocked: Hold, User, Public, "Rollback would fail",
             resume Run: "Continues the run. A rollback will leave behind any changes that cannot be reverted.";
+        TagMoved: Hold, User, Public, "Image tag has moved",
+            resume Run: "Continues the run, although its earlier clusters have tested another build.";
         AgentTooOld: Hold, User, Public, "Agent too old";
         ClusterMismatch: Hold, User, Public, "Wrong or duplicate cluster";
         Cordoned: Hold, OtherObject, Public, "Clusters cordoned";

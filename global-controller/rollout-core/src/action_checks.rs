@@ -228,6 +228,8 @@ pub(crate) enum Waiver {
     RollbackCheck,
     /// The revision deletes all workloads.
     Removal,
+    /// Members have pulled different builds for one image.
+    MovedTag,
     /// The workload has no request metrics.
     MissingMetrics,
     /// Members fail without the revision.
@@ -291,6 +293,7 @@ fn find_waiver(run: &Run, waiting: Option<&WaitingOn>) -> Option<Waiver> {
     }
     match waiting? {
         WaitingOn::DeletionUnconfirmed { .. } => Some(Waiver::Removal),
+        WaitingOn::TagMoved { .. } => Some(Waiver::MovedTag),
         WaitingOn::Preflight { finding: PreflightFinding::NoRequestMetrics, .. } => Some(Waiver::MissingMetrics),
         WaitingOn::Preflight { finding: PreflightFinding::PodCanaryUnsupported, .. } => Some(Waiver::PodCanary),
         WaitingOn::Delayed { delay, .. } if delay.is_baseline_failing => Some(Waiver::FailingBaseline),

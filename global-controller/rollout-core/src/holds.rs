@@ -220,6 +220,9 @@ pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
     if let Some(failed) = GateEvaluation::find_failure(run, state, inputs) {
         return Err(gate_reason(run, &failed, inputs.now));
     }
+    if let Some(moved) = &run.moved_tag {
+        return Err(WaitingOn::TagMoved { moved: moved.clone() });
+    }
     check_gate_hold(view)?;
     members::check_rolled_back(view)
 }

@@ -345,8 +345,9 @@ fn unlabeled_for_overrides(payload: &Payload, members: &[MemberName], inputs: &I
 
 /// Returns the reason the rollout could not start, as the status would show it.
 fn reason_blocking_start(state: &RolloutState, rollout: &Arc<Rollout>, inputs: &Inputs) -> Option<WaitingOn> {
-    let payload = rollout.payload.as_ref().filter(|payload| !payload.content.is_empty() || state.run().is_some());
-    let Some(payload) = payload else { return Some(WaitingOn::NoPayload) };
+    let Some(payload) = crate::planning::next_run::payload_to_run(state, rollout) else {
+        return Some(WaitingOn::NoPayload);
+    };
     // The planned spec does not come from the hub's watch, so it is no evidence of a restore.
     let planned = Inputs { hub_fresh: false, ..with_rollout(inputs, rollout) };
     if let Err(hold @ (WaitingOn::HubRestored { .. } | WaitingOn::StoreRebuilt { .. })) =

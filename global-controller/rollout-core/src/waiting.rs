@@ -250,6 +250,11 @@ pub enum WaitingOn {
         /// The object, field and reason, as reported by the member's API server.
         reason: String,
     },
+    /// Members have pulled different builds for one image, and a user must accept that.
+    TagMoved {
+        /// The image and its builds.
+        moved: Box<crate::model::MovedTag>,
+    },
     /// Members that were healthy at the revision have been unhealthy for too long, and automatic rollback is off.
     MemberFailed {
         /// The members and their latest reports.
@@ -524,6 +529,7 @@ impl WaitingOn {
             Self::ManualUndo { .. } => Reason::ManualUndo,
             Self::Drifted { .. } => Reason::Drifted,
             Self::RollbackBlocked { .. } => Reason::RollbackBlocked,
+            Self::TagMoved { .. } => Reason::TagMoved,
             Self::MemberUnhealthy { .. } => Reason::MemberUnhealthy,
             Self::MemberDisrupted { .. } => Reason::MemberDisrupted,
             Self::MemberUnreachable { .. } => Reason::MemberUnreachable,

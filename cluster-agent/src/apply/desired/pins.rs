@@ -1,6 +1,6 @@
 //! Adds the digests with which a rollback restores the builds whose tags have moved (rule 30). No I/O.
 
-use crds::{ContainerBuild, Intent, ObjectRef, WorkloadKind, short_sha256};
+use crds::{ContainerBuild, ObjectRef, WorkloadKind, short_sha256};
 use serde_json::Value;
 
 use super::DesiredObject;
@@ -12,18 +12,9 @@ use crate::health::readiness::{items_at, string_at};
 const CONTAINER_LISTS: [&str; 2] = ["/spec/template/spec/containers", "/spec/template/spec/initContainers"];
 
 /// Returns the pinned builds that the desired state of an object must keep.
-///
-/// They outlast the rollback for the revision that it restored. Otherwise, a revert of the spec to that revision would
-/// pull the rejected build again.
 pub(crate) fn find_pins<'a>(assignment: &'a Assignment, object: &ObjectRef) -> Vec<&'a ContainerBuild> {
-    let is_rollback = assignment.effective_intent() == Intent::Rollback;
     let kind = WorkloadKind::from_name(&object.kind).filter(|_| object.group() == "apps");
-    let is_kept = |build: &&ContainerBuild| {
-        build.pinned
-            && (is_rollback || build.revision.as_ref() == Some(&assignment.spec.revision))
-            && build.workload == workload_key(kind, &object.namespace, &object.name)
-    };
-    assignment.builds().iter().filter(is_kept).collect()
+    assignment.pins().filter(|build| build.workload == workload_key(kind, &object.namespace, &object.name)).collect()
 }
 
 /// Pins the images in the desired state of an object. A field patch that sets no image stays as it is.
@@ -76,7 +67,7 @@ fn pin_images(object: &mut Value, pins: &[&ContainerBuild]) {
 
 #[cfg(test)]
 mod tests {
-    use crds::{Manifest, Revision, RolloutAssignmentStatus, WorkloadRecords};
+    use crds::{Intent, Manifest, Revision, RolloutAssignmentStatus, WorkloadRecords};
     use serde_json::json;
 
     use super::*;

@@ -7,19 +7,23 @@ use crds::ContainerBuild;
 use crate::cluster::assignment::{Assignment, Target};
 use crate::cluster::workload::Workload;
 
-/// Returns the pinned builds of the assignment's workload, each with its image.
-fn list_pins(assignment: &Assignment) -> impl Iterator<Item = (&ContainerBuild, String)> {
-    let pinned = assignment.builds().iter().filter_map(|build| Some((build, build.pinned_image()?)));
+/// Returns the pinned ones among the builds of the assignment's workload, each with its image.
+fn list_pins<'a>(
+    assignment: &'a Assignment,
+    builds: impl Iterator<Item = &'a ContainerBuild>,
+) -> impl Iterator<Item = (&'a ContainerBuild, String)> {
+    let pinned = builds.filter_map(|build| Some((build, build.pinned_image()?)));
     pinned.filter(|(build, _)| build.workload == Target::from(&assignment.spec).to_string())
 }
 
-/// Adds the pins to the images of a rollback. They can include a sidecar that the rollout does not name, because the
-/// update has restarted that too.
+/// Adds the pins to the desired images. They can include a sidecar that the rollout does not name, because the update has
+/// restarted that too.
 pub(super) fn add_pins(assignment: &Assignment, images: &mut BTreeMap<String, String>) {
     let Some(previous) = &assignment.spec.previous else { return };
-    for (build, image) in list_pins(assignment) {
-        if previous.images.get(&build.container).is_some_and(|previous| build.is_for_image(previous)) {
-            images.insert(build.container.clone(), image);
+    for (build, pinned) in list_pins(assignment, assignment.pins()) {
+        let image = images.get(&build.container).or_else(|| previous.images.get(&build.container));
+        if image.is_some_and(|image| build.is_for_image(image)) {
+            images.insert(build.container.clone(), pinned);
         }
     }
 }
@@ -27,7 +31,7 @@ pub(super) fn add_pins(assignment: &Assignment, images: &mut BTreeMap<String, St
 /// Adds the tags of the pinned containers that an update does not name. Nothing else would ever remove their pins.
 pub(super) fn remove_pins(assignment: &Assignment, live: &Workload, images: &mut BTreeMap<String, String>) {
     let live_images = live.images();
-    for (build, image) in list_pins(assignment) {
+    for (build, image) in list_pins(assignment, assignment.builds().iter()) {
         if live_images.get(&build.container) == Some(&image) {
             images.entry(build.container.clone()).or_insert_with(|| build.image.clone());
         }

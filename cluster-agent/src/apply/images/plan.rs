@@ -51,9 +51,9 @@ impl LiveState for ImageDiff<'_> {
         images_hash(&self.workload.images()) == hash
     }
 
-    /// Always false: all images are set in one request.
+    /// All images are set in one request, which only a pin can follow.
     fn has_started_apply(&self) -> bool {
-        false
+        self.workload.runs_images(self.assigned)
     }
 
     fn is_undone(&self, assignment: &Assignment) -> bool {
@@ -175,9 +175,7 @@ pub fn build_assessment(
 /// Returns the currently desired images, or `None` for a rollback without a previous state.
 pub fn desired_images(assignment: &Assignment) -> Option<BTreeMap<String, String>> {
     let mut images = assigned_images(assignment)?;
-    if assignment.effective_intent() == Intent::Rollback {
-        pins::add_pins(assignment, &mut images);
-    }
+    pins::add_pins(assignment, &mut images);
     Some(images)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A migration that is cut off halfway is the one thing that neither a rollback nor the next revision can repair.
 
-use crds::pod_canary::is_used_by;
+use crds::pod_canary::{is_referenced_by, is_used_by};
 use crds::{Hook, Intent, ObjectRef, OnDrift, ROLLOUT_LABEL};
 use field_ownership::{entry_string, managed_entries};
 use k8s_openapi::jiff::Timestamp;
@@ -124,9 +124,12 @@ fn list_running_hooks<'a>(
     })
 }
 
+/// The conditions of a finished Job.
+pub(in crate::apply) const JOB_FINISHED_CONDITIONS: [&str; 2] = ["Complete", "Failed"];
+
 fn has_finished(live: &Value) -> bool {
     let is_result = |condition: &Value| {
-        matches!(string_at(condition, "/type"), "Complete" | "Failed") && condition["status"] == "True"
+        JOB_FINISHED_CONDITIONS.contains(&string_at(condition, "/type")) && condition["status"] == "True"
     };
     matches!(string_at(live, "/status/phase"), "Succeeded" | "Failed")
         || items_at(live, "/status/conditions").any(is_result)
@@ -156,8 +159,7 @@ pub fn hold_hook_objects(
     };
     let is_needed = |object: &ObjectRef| {
         let Some(live) = live_objects.value(object) else { return false };
-        let is_referenced = matches!(object.kind.as_str(), "ConfigMap" | "ServiceAccount") && is_used_by(&live, &user);
-        is_referenced || object.group() == "rbac.authorization.k8s.io" || is_hook(object)
+        is_referenced_by(&live, &user) || object.group() == "rbac.authorization.k8s.io" || is_hook(object)
     };
     let mut held: Vec<ObjectRef> = desired.to_prune.iter().filter(|object| is_needed(object)).cloned().collect();
     for target in &desired.objects {

@@ -11,7 +11,7 @@ use crds::pod_canary::bridge::{
     Labels, PodLabels, find_common_port, find_common_selector, is_same_port, list_container_ports, resolve_port,
     selects, service_selector, target_port,
 };
-use crds::pod_canary::is_used_by;
+use crds::pod_canary::is_referenced_by;
 use serde_json::Value;
 
 pub use self::cut_off::CutOff;
@@ -140,9 +140,7 @@ fn keep_running(
         }
     } else if desired.is_rollback {
         let is_needed = |other: &mut ObjectRef| {
-            other.is_same(object)
-                || (matches!(other.kind.as_str(), "ConfigMap" | "ServiceAccount")
-                    && live_objects.value(other).is_some_and(|used| is_used_by(&used, &live)))
+            other.is_same(object) || live_objects.value(other).is_some_and(|used| is_referenced_by(&used, &live))
         };
         transition.unpruned.extend(desired.to_prune.extract_if(.., is_needed));
     }
@@ -151,7 +149,7 @@ fn keep_running(
 /// A Service between the pods that serve it and those that it waits for.
 struct Switch<'a, 'b> {
     change: &'b ServiceChange,
-    /// The workloads that the live Service selects.
+    /// The workloads that the live Service selects. Empty if none of them belongs to the rollout.
     serving: Vec<&'a Pods>,
     /// The incomplete workloads that the final Service selects.
     awaited: Vec<&'a Pods>,
@@ -180,7 +178,12 @@ impl<'a, 'b> Switch<'a, 'b> {
             switch.awaited.extend(is_awaited(pods).then_some(pods));
             switch.serving.extend((is_selected && (pods.is_serving || is_awaited(pods))).then_some(pods));
         }
-        (!switch.awaited.is_empty() && !switch.serving.is_empty()).then_some(switch)
+        // The pods of a workload that the rollout has never had may be serving. Leaving them now could only lose endpoints.
+        let is_starting = |pods: &&Pods| pods.progress < Progress::Halfway && (was_held || !pods.is_serving);
+        let may_have_other_pods = !workloads.iter().any(|pods| has_selected_template(pods))
+            && change.old_selector != change.next_selector
+            && switch.awaited.iter().all(is_starting);
+        (!switch.awaited.is_empty() && (may_have_other_pods || !switch.serving.is_empty())).then_some(switch)
     }
 
     /// Returns the Service as it should be now.

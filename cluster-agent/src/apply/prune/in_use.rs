@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use crate::apply::Applier;
 use crate::apply::dry_run::staged::RBAC_GROUP;
+use crate::apply::plan::hooks::JOB_FINISHED_CONDITIONS;
 use crate::apply::plan::needs::{binds_account, reference_field, references_object};
 use crate::cluster::Error;
 use crate::cluster::list::{OnOversized, list_mapped};
@@ -137,9 +138,6 @@ fn add_rbac_in_use(in_use: &mut BTreeMap<ObjectRef, String>, objects: &[ObjectRe
         }
     }
 }
-
-/// Conditions of a finished Job.
-const JOB_FINISHED_CONDITIONS: [&str; 2] = ["Complete", "Failed"];
 
 #[cfg(test)]
 mod tests {

@@ -9,7 +9,10 @@ mod templates;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crds::{ContainerBuild, DeadlineState, Intent, PodState, ReportOutcome, WorkloadBaseline, WorkloadRecords};
+use crds::{
+    ContainerBuild, DeadlineState, ImageBuild, ImageBuilds, Intent, PodState, ReportOutcome, WorkloadBaseline,
+    WorkloadRecords,
+};
 use parking_lot::Mutex;
 
 use self::holds::{Holds, PodFindings};
@@ -27,6 +30,7 @@ use crate::health::footprint::{Footprint, PodSet};
 use crate::health::gitops::Visibility;
 use crate::health::pods::{has_new_outdated_pods, has_rejected_pods, list_pods, list_pods_and_ignored, read_pod_sets};
 use crate::health::progress::PodCounts;
+use crate::health::pulled_builds::{self, BeforeUpdate};
 use crate::health::{self, outage};
 
 /// The shortest time between two lists, and the delay of an extra one within the default `minReadySeconds`.
@@ -56,6 +60,10 @@ struct TrackedRun {
     outage: Option<String>,
     holds: Holds,
     templates: Templates,
+    /// When the update started, in Unix seconds.
+    started_at: i64,
+    /// The builds that the update has pulled.
+    pulled: ImageBuilds,
     next_list_at: Instant,
     next_build_check_at: Instant,
 }
@@ -74,17 +82,19 @@ impl PodTracker {
         }
         let mut changes = assignment.status.iter().flat_map(|status| &status.change_log.entries);
         let logged_at = changes.find(|change| change.is_for(&assignment.spec)).map(|change| change.started_at / 1000);
-        let crashes = Crashes::new(logged_at.unwrap_or_else(|| now().0.as_second()));
+        let started_at = logged_at.unwrap_or_else(|| now().0.as_second());
         let tracked = TrackedRun {
             uid: rollout.uid.clone(),
             run: rollout.run,
             intent,
-            crashes,
+            crashes: Crashes::new(started_at),
             failed_pod: None,
             excused: None,
             outage: None,
             holds: Holds::new(assignment, Instant::now()),
             templates: Templates::new(assignment),
+            started_at,
+            pulled: ImageBuilds::default(),
             next_list_at: Instant::now(),
             next_build_check_at: Instant::now(),
         };
@@ -100,7 +110,7 @@ impl PodTracker {
     ///
     /// # Errors
     ///
-    /// Fails if an overloaded API server keeps an observation from having its baselines, or if the workloads that
+    /// Fails if a failing API server keeps an observation from having its baselines, or if the workloads that
     /// confirm an update or a rollback cannot be read.
     pub async fn assess(
         &self,
@@ -119,13 +129,16 @@ impl PodTracker {
         }
         match (tracked.intent, assessment.outcome) {
             (Intent::Observe, ReportOutcome::Observed) => {
-                tracked.add_baselines(applier, assignment, footprint, assessment).await?;
+                if let Err(error) = tracked.add_baselines(applier, assignment, footprint, assessment).await {
+                    reject_unreadable(error, assessment)?;
+                }
             }
             (Intent::Apply, ReportOutcome::Progressing | ReportOutcome::Healthy) => {
                 tracked.templates.record_outcome(assignment, assessment.outcome);
                 tracked.add_crashes(applier, assignment, footprint, assessment).await;
                 if let Some(observed) = &mut assessment.workload {
                     observed.revision_pods = tracked.templates.to_report();
+                    observed.builds = tracked.pulled.clone();
                 }
                 tracked.add_outage(assignment, assessment);
                 tracked.add_evidence(applier, footprint, assessment).await;
@@ -150,6 +163,16 @@ impl PodTracker {
         self.0.lock().entry(rollout.clone()).and_modify(|entry| *entry = tracked);
         Ok(has_new_pin)
     }
+}
+
+/// Keeps a member from being updated while the API server refuses to list its pods. Returns any other error for a retry.
+fn reject_unreadable(error: Error, assessment: &mut Assessment) -> Result<(), Error> {
+    let Some(reason) = error.rejection() else { return Err(error) };
+    assessment.outcome = ReportOutcome::Rejected;
+    assessment.message = format!(
+        "the agent cannot record which builds the pods run, so it could not confirm a rollback: {reason}; restore the agent's role from the member chart"
+    );
+    Ok(())
 }
 
 /// Keeps a member from becoming healthy while workloads behind a ready object are updating. By default, a Kustomization is
@@ -248,24 +271,21 @@ impl TrackedRun {
                 != assignment.status.as_ref().and_then(|status| Some(status.workload.as_ref()?.available))
             || self.next_list_at <= Instant::now();
         if is_due && assignment.records_baselines() {
-            (records.baselines, records.builds) = match read_baselines(applier, assignment, footprint).await {
-                Err(error) if !error.is_overload() => Default::default(),
-                baselines => baselines?,
-            };
+            (records.baselines, records.builds) = read_baselines(applier, assignment, footprint).await?;
             self.next_list_at = Instant::now() + SETTLED_LIST_INTERVAL;
         } else if assignment.records_baselines() && footprint.has_workloads() {
             watch_scopes::recheck_at(self.next_list_at);
-        } else if assignment.reported_outcome() != Some(assessment.outcome)
-            && let Err(error) = builds::record_missing(&applier.client, footprint, &mut records.builds).await
-            && error.is_overload()
-        {
-            return Err(error);
+        } else if assignment.reported_outcome() != Some(assessment.outcome) {
+            builds::record_missing(&applier.client, footprint, &mut records.builds).await?;
         }
         if assignment.records_baselines() {
             let mut syncs = footprint.pending_syncs.iter();
             let stuck = syncs.clone().filter_map(|sync| Some((sync.object.clone(), sync.stuck_at.clone()?)));
             records.stuck_syncs = stuck.take(WorkloadRecords::MAX_BASELINES).collect();
             records.had_hidden_fault = syncs.any(|sync| sync.has_lasting_fault && sync.visibility != Visibility::Pods);
+        }
+        if let Some(observed) = &mut assessment.workload {
+            observed.builds = health::builds::summarize(&records.builds);
         }
         assessment.workload_records = Some(records);
         Ok(())
@@ -282,16 +302,15 @@ impl TrackedRun {
         if self.intent == Intent::Observe {
             return Ok(false);
         }
-        builds::mark_replaced(&applier.client, assignment, footprint, assessment).await?;
+        builds::update_records(&applier.client, assignment, footprint, assessment).await?;
         builds::describe_pins(assignment, footprint, assessment);
         // The hub accepts an unhealthy rollback if the previous state was unhealthy too.
         let may_be_done = assessment.workload.as_ref().is_some_and(|observed| observed.healthy)
             || assignment.spec.previous.as_ref().is_some_and(|previous| !previous.healthy);
         let started = Instant::now();
-        if !builds::needs_check(assignment, assessment) || (!may_be_done && started < self.next_build_check_at) {
-            return Ok(false);
-        }
-        let has_new_pin = builds::verify(&applier.client, assignment, footprint, assessment).await?;
+        let is_due = may_be_done || self.next_build_check_at <= started;
+        let Some(check) = builds::find_check(assignment, assessment).filter(|_| is_due) else { return Ok(false) };
+        let has_new_pin = builds::verify(&applier.client, assignment, check, footprint, assessment).await?;
         self.next_build_check_at = started + started.elapsed() * LIST_COST_FACTOR;
         Ok(has_new_pin)
     }
@@ -399,12 +418,17 @@ impl TrackedRun {
         let now = now().0.as_second();
         let mut workloads = Vec::new();
         let mut findings = PodFindings::default();
+        let mut pulled = Vec::new();
         let mut judges_old_pods = assignment.healthy_at().is_some();
         self.outage = None;
         for set in read_pod_sets(&applier.client, footprint).await? {
             let (mut pods, ignored) = list_pods_and_ignored(&applier.client, &set).await?;
             self.templates.record_pods(&set, &pods);
             let before = set.find_baseline(assignment.baselines());
+            if !assignment.spec.accepted {
+                let before = BeforeUpdate { builds: assignment.builds(), baseline: &before, until: self.started_at };
+                pulled.extend(pulled_builds::list(before, &set, &pods));
+            }
             let restarts = baseline::excuse_restarts(&before, &mut pods, now).map(|text| format!("{set}: {text}"));
             self.excused = restarts.clone().or(self.excused.take());
             baseline::mark_inconclusive_restarts(&before, &mut pods);
@@ -423,6 +447,7 @@ impl TrackedRun {
             workloads.extend([canary, others]);
             judges_old_pods |= !set.canary_templates.is_empty();
         }
+        self.pulled = ImageBuild::collect(pulled);
         self.crashes.observe(&workloads, judges_old_pods, now);
         self.failed_pod = self.crashes.find_failed_pod(&workloads, now);
         self.holds.record(findings, footprint, Instant::now());
@@ -439,7 +464,7 @@ async fn read_baselines(
     let mut builds = Vec::new();
     for set in read_pod_sets(&applier.client, footprint).await? {
         let pods = list_pods(&applier.client, &set).await?;
-        builds.extend(health::builds::record(assignment.builds(), &set, &pods));
+        builds.extend(health::builds::record(assignment.builds(), builds::list_unusable(assignment), &set, &pods));
         let earlier = set.find_baseline(assignment.baselines());
         let mut baseline = baseline::record(&earlier, set.desired(), &pods, now().0.as_second());
         baseline.outdated = set.counts.as_ref().map_or(0, PodCounts::outdated);

@@ -28,7 +28,7 @@ pub struct WorkloadRecords {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = WorkloadRecords::MAX_UPDATES))]
     pub updates: Vec<UpdateProgress>,
-    /// The builds that the pods ran before the update, for images without a digest. At most 128.
+    /// The builds that the pods ran before the update. At most 128.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = WorkloadRecords::MAX_BUILDS))]
     pub builds: Vec<build::ContainerBuild>,
@@ -39,6 +39,9 @@ pub struct WorkloadRecords {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = WorkloadRecords::MAX_FINGERPRINTS))]
     pub fingerprints: Vec<fingerprint::RevisionFingerprint>,
+    /// The revision that the agent last applied or restored. Set only for manifests and fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub live_revision: Option<crate::Revision>,
 }
 
 impl WorkloadRecords {

@@ -27,12 +27,6 @@ impl WorkloadSummary {
 
     /// Returns how many of the first workloads fit in a report.
     pub fn count_fitting(workloads: &[Self]) -> usize {
-        let mut bytes = 0;
-        let fitting = workloads.iter().take_while(|workload| {
-            // Serializing plain data cannot fail.
-            bytes += serde_json::to_vec(workload).unwrap_or_default().len();
-            bytes <= Self::MAX_LIST_BYTES
-        });
-        fitting.count()
+        super::count_fitting(workloads, Self::MAX_LIST_BYTES)
     }
 }

@@ -56,6 +56,8 @@ pub struct Cluster {
     has_work: bool,
     /// Whether the kubelet leaves `imageID` empty.
     pub omits_image_ids: bool,
+    /// Whether the API server refuses to list pods.
+    pub forbids_pods: bool,
     /// The changes that the oracle has not seen yet.
     pub changes: Vec<Change>,
     /// The objects that the current reconcile has read, with their versions at the first read.

@@ -1,14 +1,19 @@
 //! Shrunk scenarios that the search has found.
 
-use crds::ActionKind::{Abort, Rollback};
+use std::collections::BTreeSet;
+
+use crds::ActionKind::{Abort, Resume, Rollback};
+use crds::Reason;
 
 use crate::cluster::registry::Quality::{Broken, Good};
+use crate::fleet::Fleet;
+use crate::hub::MAIN;
 use crate::payload::Extra::{Admin, Api, Worker};
 use crate::payload::Strategy;
 use crate::runner::Runner;
 use crate::scenario::Event::{
-    Act, Add, BackUp, BreakOldBuilds, Create, Delete, DeleteMember, Deselect, Finish, Fix, Move, Release, Restore,
-    Return, Revert, Rounds, Share, Undo, Wait,
+    Act, Add, BackUp, BreakOldBuilds, Create, Delete, DeleteMember, Deselect, Evict, Finish, Fix, Move, Release,
+    RenameDeployment, RenameService, Restore, Return, Revert, Rounds, SetTier, Share, Undo, Wait,
 };
 use crate::scenario::{Content, Event, Scenario, Setup};
 
@@ -77,4 +82,75 @@ fn rule_22_fix_overwrites_an_undone_field_after_a_fallback() {
         TWO_ROLLOUTS,
         &[Release(Good), Deselect(1), Wait(190), Return(1), Wait(90), Undo(1), Act(Rollback), Fix],
     );
+}
+
+#[test]
+fn rule_30_backup_of_an_earlier_rejected_revision_gets_the_accepted_one() {
+    let setup = Setup { content: Content::App, ..TWO_ROLLOUTS };
+    assert_passes(setup, &[Release(Broken), Wait(30), BackUp(0), Finish, RenameService, Finish, Restore(0)]);
+}
+
+#[test]
+fn rule_30_member_from_a_backup_restores_the_build_that_the_hub_has_kept() {
+    for content in [Content::App, Content::Image] {
+        let events = [Release(Good), BackUp(1), Wait(190), Restore(1), Wait(10), Act(Rollback)];
+        assert_passes(Setup { content, ..ON_LATEST }, &events);
+    }
+}
+
+#[test]
+fn rule_30_member_that_was_enrolled_again_falls_back_to_its_pinned_build() {
+    for content in [Content::AppWithData, Content::Image] {
+        let events = [Release(Good), Wait(50), DeleteMember(0), Wait(210), Return(0), Rounds(3), Act(Rollback)];
+        assert_passes(Setup { content, ..ON_LATEST }, &events);
+    }
+}
+
+#[test]
+fn rule_28_service_keeps_the_pods_of_a_workload_that_the_rollout_does_not_know() {
+    let setup = Setup { content: Content::App, ..TWO_ROLLOUTS };
+    assert_passes(setup, &[Delete, Finish, SetTier(Some("b")), RenameDeployment, Create]);
+}
+
+#[test]
+fn rule_30_pod_that_starts_after_a_pod_canary_does_not_keep_the_rejected_build() {
+    let mut runner = Runner::new();
+    for (content, stop) in [Content::App, Content::Image].into_iter().flat_map(|one| [(one, Act(Abort)), (one, Revert)])
+    {
+        let mut fleet = runner.install(Setup { content, runs_latest: true, ..WITH_POD_CANARY });
+        fleet.trace = Some(Vec::new());
+        let result = runner.play(&mut fleet, &[Release(Good), Wait(30), stop, Finish, Evict(0)]);
+        let builds: BTreeSet<_> = fleet.members[0].cluster.pods.iter().map(|pod| pod.build).collect();
+        assert!(result.is_ok() && builds == [1].into(), "{result:?}\n{}", fleet.trace.unwrap().join("\n"));
+    }
+}
+
+fn waiting_reason(fleet: &Fleet) -> Option<Reason> {
+    fleet.hub.summarize(fleet.hub.find(MAIN).unwrap()).status.waiting_on.map(|waiting| waiting.reason)
+}
+
+#[test]
+fn rule_30_tag_that_moves_after_the_first_step_holds_the_run() {
+    let mut runner = Runner::new();
+    let mut fleet = runner.install(Setup { content: Content::App, ..ON_LATEST });
+    runner.play_only(&mut fleet, &[SetTier(Some("b")), Wait(30)]).unwrap();
+    fleet.registry.push(Good);
+    fleet.registry.move_latest();
+    runner.play(&mut fleet, &[]).unwrap();
+    assert_eq!(waiting_reason(&fleet), Some(Reason::TagMoved));
+    runner.play(&mut fleet, &[Act(Resume)]).unwrap();
+    assert_eq!(waiting_reason(&fleet), None);
+}
+
+#[test]
+fn rule_30_member_whose_pods_cannot_be_listed_is_not_updated() {
+    let mut runner = Runner::new();
+    let mut fleet = runner.install(Setup { content: Content::Image, ..ON_LATEST });
+    fleet.members[0].cluster.forbids_pods = true;
+    runner.play_only(&mut fleet, &[Release(Good), Wait(60)]).unwrap();
+    assert_eq!(waiting_reason(&fleet), Some(Reason::Rejected));
+    assert!(fleet.members[0].cluster.pods.iter().all(|pod| pod.build == 1));
+    fleet.members[0].cluster.forbids_pods = false;
+    runner.play(&mut fleet, &[]).unwrap();
+    assert_eq!(waiting_reason(&fleet), None);
 }

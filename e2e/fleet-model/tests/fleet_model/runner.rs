@@ -42,8 +42,11 @@ impl Runner {
 
     /// Performs the events, and then lets the fleet finish.
     pub fn play(&mut self, fleet: &mut Fleet, events: &[Event]) -> Verdict {
-        let play =
-            || events.iter().chain(&[Event::Finish]).try_for_each(|event| fleet.perform(&mut self.process, *event));
+        self.play_only(fleet, &[events, &[Event::Finish]].concat())
+    }
+
+    pub fn play_only(&mut self, fleet: &mut Fleet, events: &[Event]) -> Verdict {
+        let play = || events.iter().try_for_each(|event| fleet.perform(&mut self.process, *event));
         catch_unwind(AssertUnwindSafe(play)).unwrap_or_else(|panic| {
             self.process = AgentProcess::start();
             let message =

@@ -60,6 +60,8 @@ pub enum Event {
     Create,
     /// Runs `kubectl rollout undo`.
     Undo(usize),
+    /// Deletes a pod of the application, whose replacement pulls its image again.
+    Evict(usize),
     Deselect(usize),
     Disconnect(usize),
     DeleteMember(usize),

@@ -76,6 +76,7 @@ impl Fleet {
             Event::Create => self.awaits_creation = self.hub.find(MAIN).is_none_or(|rollout| rollout.is_deleted),
             Event::Undo(index) => return self.undo(index),
             Event::Deselect(index) | Event::Disconnect(index) | Event::Return(index) => self.move_member(index, event),
+            Event::Evict(index) => self.members[index].cluster.evict(),
             Event::DeleteMember(index) => self.delete_member(index),
             Event::BackUp(index) => {
                 let member = &mut self.members[index];

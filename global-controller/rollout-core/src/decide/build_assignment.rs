@@ -5,8 +5,8 @@
 //! set when the decision is committed.
 
 use crds::{
-    AssignedManifests, AssignedRollout, Fence, Intent, OnBehalfOf, OnDeadline, OnDrift, PodLimit, PreviousState,
-    RolloutAssignmentSpec, WorkloadObservation,
+    AssignedManifests, AssignedRollout, Fence, ImageBuilds, Intent, OnBehalfOf, OnDeadline, OnDrift, PodLimit,
+    PreviousState, RolloutAssignmentSpec, WorkloadObservation,
 };
 
 use super::draft::Draft;
@@ -449,6 +449,18 @@ fn is_return(draft: &Draft<'_>, run: &Run, name: &MemberName, hash: &str) -> boo
     is_fallback || has_run_content || accepted_hashes(draft, name).last().is_some_and(|last| last == hash)
 }
 
+/// Returns [`RolloutAssignmentSpec::rejected_builds`]. A member that only catches up has its gate instead (rule 35).
+fn rejected_builds(draft: &Draft<'_>, run: &Run, name: &MemberName, intent: Intent) -> ImageBuilds {
+    let Draft { state, inputs, .. } = draft;
+    let Some(record) = state.members.get(name) else { return ImageBuilds::default() };
+    if intent == Intent::Rollback {
+        return state.rejected_builds(record.previous().and_then(|previous| previous.revision.as_ref()));
+    }
+    let is_return = run.is_accepted()
+        && (rejected_revision(name, state, inputs).is_some() || inputs.has_run_content(run, name, record));
+    if is_return { state.rejected_builds(Some(&run.revision)) } else { ImageBuilds::default() }
+}
+
 /// Builds an assignment with the content that `run` has for a member. The caller adds its policy and pod limit.
 fn build_spec(
     draft: &Draft<'_>,
@@ -493,6 +505,7 @@ fn build_spec(
         pod_limit: None,
         previous,
         inherited: draft.state.members.get(member).and_then(|record| record.inherited().cloned()),
+        rejected_builds: rejected_builds(draft, run, member, intent),
         retain_snapshot: false,
         running_revision: running_revision(draft, member, intent),
         deadline_seconds: run.rules.progress_deadline_seconds,

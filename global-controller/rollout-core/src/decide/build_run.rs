@@ -90,6 +90,7 @@ fn continue_from(base: &Run, run: &mut Run) {
     run.gating.has_catch_up = base.gating.has_catch_up;
     if base.is_progressing() {
         run.gating.passed_in_stage.clone_from(&base.gating.passed_in_stage);
+        run.moved_tag.clone_from(&base.moved_tag);
         run.gating.waivers = base.gating.waivers;
         run.gating.first_update_at = base.gating.first_update_at;
         run.started_at = base.started_at;

@@ -1,5 +1,6 @@
 //! Updates each member's record from its agent's report and its reachability.
 
+mod builds;
 pub(super) mod returned;
 
 use crds::{Intent, PodState, ReportOutcome, RolloutAssignmentSpec, RolloutAssignmentStatus};
@@ -34,6 +35,7 @@ pub(super) fn record_reports(draft: &mut Draft<'_>) {
 fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     let inputs = draft.inputs;
     update_rollback_check(draft, name);
+    builds::record_pulled(draft, name);
     let Some(record) = draft.state.members.get(name) else { return true };
     let next = observe_member(name, record, &draft.state, inputs);
     let regression = returned::find_regression(name, &next, &draft.state, inputs);

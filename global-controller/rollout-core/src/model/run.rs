@@ -81,6 +81,9 @@ pub struct Run {
     /// Whether members would be able to roll back the payload.
     #[serde(default, skip_serializing_if = "RollbackCheck::is_pending")]
     pub rollback_check: RollbackCheck,
+    /// Set if members have pulled different builds for one image, until a user accepts that (rule 30).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_tag: Option<Box<crate::model::MovedTag>>,
     /// What the run deletes, and whether a user has confirmed that (rule 20).
     #[serde(default, skip_serializing_if = "crate::common::is_default")]
     pub removal: Removal,
@@ -412,6 +415,7 @@ impl Run {
             effect: Effect::None,
             no_op_check: NoOpCheck::Off,
             rollback_check: RollbackCheck::Pending,
+            moved_tag: None,
             removal: Removal::None,
             first_failure: String::new(),
             failure: None,

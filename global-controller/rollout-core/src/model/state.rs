@@ -14,7 +14,7 @@ use crate::common::run_id::UNKNOWN_GENERATION;
 use crate::common::{MemberMap, MemberName, RolloutName, RunId, RunNumber, StageName, Timestamp};
 use crate::model::{
     ActionLog, Alerts, Attempt, Cause, FailedClusters, History, Inputs, MemberPhase, MemberRecord, Prerequisites,
-    RevisionEvent, RevisionOrigin, RevisionPhase, Revisions, RolledBackImages, Run, RunPhase, SeenSpec,
+    PulledBuilds, RevisionEvent, RevisionOrigin, RevisionPhase, Revisions, RolledBackImages, Run, RunPhase, SeenSpec,
 };
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
@@ -61,6 +61,9 @@ pub struct Header {
     /// The images that users have rolled back (rule 57).
     #[serde(skip_serializing_if = "crate::common::is_default")]
     pub rolled_back_images: RolledBackImages,
+    /// The builds that the updates have pulled (rule 30).
+    #[serde(skip_serializing_if = "crate::common::is_default")]
+    pub pulled_builds: PulledBuilds,
     /// The clusters on which a revision has failed without being quarantined (rule 33).
     #[serde(skip_serializing_if = "FailedClusters::is_empty")]
     pub failed_clusters: FailedClusters,

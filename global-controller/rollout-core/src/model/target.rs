@@ -36,11 +36,7 @@ impl Target {
 
     /// Returns the target of a manifest.
     pub fn of_object(object: &ObjectRef) -> Self {
-        let kind = match object.group() {
-            "" => object.kind.clone(),
-            group => format!("{}.{group}", object.kind),
-        };
-        Self { kind, namespace: object.namespace.clone(), name: object.name.clone() }
+        Self { kind: object.qualified_kind(), namespace: object.namespace.clone(), name: object.name.clone() }
     }
 
     /// Returns whether this is the target of a manifest.

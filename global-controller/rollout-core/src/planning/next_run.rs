@@ -36,10 +36,14 @@ impl NextRun<'_> {
     }
 }
 
+/// Returns the payload of the spec. Before the first run, an empty one has nothing to delete, and counts as none (rule 3).
+pub(crate) fn payload_to_run<'a>(state: &RolloutState, rollout: &'a Rollout) -> Option<&'a Payload> {
+    rollout.payload.as_ref().filter(|payload| !payload.content.is_empty() || state.run().is_some())
+}
+
 /// Returns the run that the spec calls for, unless that is the latest run or is queued behind it.
 pub(crate) fn next_run<'a>(state: &'a RolloutState, rollout: &'a Rollout, inputs: &Inputs) -> Option<NextRun<'a>> {
-    // Before the first run, an empty payload has nothing to delete (rule 3).
-    let payload = rollout.payload.as_ref().filter(|payload| !payload.content.is_empty() || state.run().is_some())?;
+    let payload = payload_to_run(state, rollout)?;
     if run_ahead_of_queue(state, inputs).is_some() {
         return None;
     }

@@ -153,6 +153,7 @@ impl SavedRun {
             on_conflict: _,
             previous_namespaces: _,
             rollback_check: _,
+            moved_tag: _,
             gating: _,
             first_failure: _,
             retry_requested_at: _,

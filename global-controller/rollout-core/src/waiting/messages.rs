@@ -184,6 +184,7 @@ impl WaitingOn {
                 format_rolled_back(payload, cause, *is_quarantined)
             }
             Self::RollbackBlocked { member, reason } => format_rollback_blocked(member, reason),
+            Self::TagMoved { moved } => format_moved_tag(moved),
             Self::ManualUndo { members } => {
                 format!("Update undone manually on {}: {}.", members.subject(), members.format_causes())
             }
@@ -533,6 +534,14 @@ fn format_unconfirmed(objects: &ShortList<String>) -> String {
     }
     let names = format::list_of(format::fit_list(&objects.first), objects.total);
     format!("The revision drops all workloads of the rollout. It would delete {names}.")
+}
+
+/// Returns the message for a tag that has moved. It has the first 12 digits of each digest, as container runtimes print them.
+fn format_moved_tag(moved: &crate::model::MovedTag) -> String {
+    let image = format::truncate_middle(&moved.image, format::MAX_PROBLEM_CHARS);
+    let [first, other] =
+        [&moved.first, &moved.other].map(|(member, digest)| format!("{digest:.19} on cluster {member}"));
+    format!("Tag {image} has moved during the run: it was {first}, and then {other}.")
 }
 
 /// Returns the message for a rollout that disappeared from the hub.

@@ -196,6 +196,13 @@ examples! {
         revision: revision()
     };
     DeletionUnconfirmed { objects: (0..60).map(|index| format!("Deployment shop/checkout-{index}")).collect() };
+    TagMoved {
+        moved: Box::new(crate::model::MovedTag {
+            image: "registry.example.com/shop/checkout:latest".into(),
+            first: (CLUSTER.into(), format!("sha256:{:064}", 1)),
+            other: (CLUSTER.into(), format!("sha256:{:064}", 2)),
+        })
+    };
     PruneDelay { until: NOW };
     Soak { until: NOW, members: 200 };
     CatchUpAnalysis { members: names(), text: EVIDENCE.into(), until: None, verdict: Some(verdict) } for verdict in VERDICTS;

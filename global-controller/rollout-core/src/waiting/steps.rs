@@ -193,6 +193,9 @@ impl Steps<'_> {
             WaitingOn::DeletionUnconfirmed { .. } => self
                 .advise("If this is a mistake, apply the earlier payload again, and give another service a rollout with another name")
                 .run_action("To delete the objects", Resume),
+            WaitingOn::TagMoved { .. } => self
+                .advise("Release the build that you want by its digest or a new tag, so that the first step tests it")
+                .run_action("To continue with both builds instead", Resume),
             WaitingOn::RollbackBlocked { .. } => {
                 self.advise("Change the spec").run_action("To accept the risk instead", Resume)
             }

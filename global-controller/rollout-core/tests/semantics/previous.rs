@@ -40,6 +40,7 @@ fn rule_13_observation_comes_first_and_becomes_the_previous_state() {
         snapshot: None,
         matched_revision: None,
         revision: None,
+        builds: crds::ImageBuilds::default(),
     };
     assert_eq!(sim.state.members["m1"].previous(), Some(&previous));
 }

@@ -1,5 +1,6 @@
 //! Rules 11, 13, 29, 30, 31 and 40: a rollback, from its cause until the last member has rolled back.
 
+mod moved_tags;
 mod stuck;
 
 use crds::{Phase, ReportOutcome};

@@ -57,6 +57,8 @@ pub struct Agent {
     pub pod_state: Option<crds::PodState>,
     /// The number of recent crashes that the agent reports.
     pub recent_crash: Option<i32>,
+    /// The build that an update pulls, if the runtime reports one.
+    pub pulled: Option<crds::ImageBuild>,
     /// The namespaces that Argo CD or Flux deploys to.
     pub target_namespaces: Vec<String>,
     /// Whether the member has an object that the revision drops, and that the agent deletes only with permission.
@@ -98,6 +100,7 @@ impl Default for Agent {
             pod_canary_support: PodCanarySupport::default(),
             pod_state: None,
             recent_crash: None,
+            pulled: None,
             target_namespaces: Vec::new(),
             has_dropped_service: false,
             never_healthy: false,
@@ -544,6 +547,7 @@ impl Agent {
             observed_generation: 7,
             images: images.clone().into(),
             rewritten: Images::new(),
+            builds: self.pulled.iter().filter(|_| spec.intent == Intent::Apply).cloned().collect(),
             desired: self.reported_pods(),
             updated: self.reported_pods(),
             ready: self.reported_pods(),

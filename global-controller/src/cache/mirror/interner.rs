@@ -53,6 +53,7 @@ pub(super) struct RecordInterner {
     workloads: Interner<AssignedWorkload>,
     manifests: Interner<AssignedManifests>,
     images: Interner<BTreeMap<String, String>>,
+    builds: Interner<Vec<crds::ImageBuild>>,
     containers: Interner<BTreeSet<String>>,
     hashes: Interner<Vec<String>>,
     targets: Interner<BTreeSet<Target>>,
@@ -69,11 +70,14 @@ impl RecordInterner {
         self.workloads.intern(spec.workload.as_mut());
         self.manifests.intern(spec.manifests.as_mut());
         self.images.intern(spec.previous.as_mut().map(|previous| &mut previous.images));
+        self.builds.intern(spec.previous.as_mut().map(|previous| &mut previous.builds));
+        self.builds.intern(Some(&mut spec.rejected_builds));
     }
 
     pub fn intern_report(&mut self, rollout: &mut CopyOnWrite<AssignedRollout>, status: &mut RolloutAssignmentStatus) {
         self.rollouts.intern(Some(rollout));
         self.images.intern(status.workload.as_mut().map(|workload| &mut workload.images));
+        self.builds.intern(status.workload.as_mut().map(|workload| &mut workload.builds));
     }
 
     pub fn intern_retained(&mut self, mut state: RetainedState) -> RetainedState {
@@ -86,6 +90,7 @@ impl RecordInterner {
         if let Some(point) = &mut record.restore_point {
             self.containers.intern(Some(&mut point.containers));
             self.images.intern(Some(&mut point.state.images));
+            self.builds.intern(Some(&mut point.state.builds));
             self.revisions.intern(point.state.revision.as_mut().map(|revision| &mut revision.0));
         }
         match &mut record.content {

@@ -195,6 +195,7 @@ pub(crate) fn status_within_limits(status: &RolloutAssignmentStatus) -> bool {
                     .is_none_or(|revision| revision.as_str().len() <= MAX_HASH_BYTES);
             let images_fit = images_within_limits(&workload.images)
                 && images_within_limits(&workload.rewritten)
+                && crds::ImageBuild::fit(&workload.builds)
                 && crds::WorkloadSummary::count_fitting(&workload.workloads) == workload.workloads.len();
             let crash = workload.recent_crash.iter().map(|crash| &crash.message);
             let retained = workload.retained.iter().map(|retained| &retained.message);

@@ -134,6 +134,12 @@ pub(crate) fn validate(assignment: &RolloutAssignment) -> Result<(), ApiError> {
                 .all(|value| value.len() <= reports::MAX_HASH_BYTES)
         })
         && spec.running_revision.as_ref().is_none_or(|revision| revision.0.len() <= reports::MAX_HASH_BYTES)
+        && spec
+            .previous
+            .iter()
+            .map(|one| &one.builds)
+            .chain([&spec.rejected_builds])
+            .all(|all| crds::ImageBuild::fit(all))
         && images.into_iter().flatten().all(reports::images_within_limits)
         && status.as_ref().is_none_or(reports::status_within_limits);
     if valid {

@@ -2,13 +2,13 @@
 //!
 //! A pin is stored in the status first. The next reconcile then finds the digest in the desired state.
 
-use crds::{ContainerBuild, Intent, OnDrift, ReportOutcome, RetainedObjects};
+use crds::{ContainerBuild, ImageBuild, Intent, OnDrift, ReportOutcome, RetainedObjects};
 use kube::Client;
 
 use crate::apply::state_machine::Assessment;
 use crate::cluster::assignment::{Assignment, truncate_message};
 use crate::cluster::{Error, watch_scopes};
-use crate::health::builds::{self, Verdict};
+use crate::health::builds::{self, Check, Verdict};
 use crate::health::footprint::Footprint;
 use crate::health::pods::{list_pods, read_pod_sets};
 
@@ -21,83 +21,130 @@ pub(super) async fn record_missing(
     for set in read_pod_sets(client, footprint).await? {
         let workload = set.key();
         if recorded.iter().all(|build| build.workload != workload) {
-            recorded.extend(builds::record(&[], &set, &list_pods(client, &set).await?));
+            recorded.extend(builds::record(&[], &[], &set, &list_pods(client, &set).await?));
         }
     }
     builds::truncate(recorded);
     Ok(())
 }
 
-/// Records which workloads an update has given another pod template.
-pub(super) async fn mark_replaced(
+/// Returns the builds that must not be recorded as good ones. A rollback restores its previous state, whatever that ran.
+pub(super) fn list_unusable(assignment: &Assignment) -> &[ImageBuild] {
+    if assignment.is_fallback() { &assignment.spec.rejected_builds } else { &[] }
+}
+
+/// Recovers lost records from the hub's copy, and notes which workloads an update has given another pod template.
+pub(super) async fn update_records(
     client: &Client,
     assignment: &Assignment,
     footprint: &Footprint,
     assessment: &mut Assessment,
 ) -> Result<(), Error> {
-    if assignment.builds().iter().all(|build| build.replaced) || assessment.workload.is_none() {
-        return Ok(());
-    }
+    let recorded = assignment.builds();
+    let unusable = list_unusable(assignment);
+    let is_missing = |kept: &&ImageBuild| {
+        let mut own = recorded.iter().filter(|build| build.is_of_container(kept) && build.image == kept.image);
+        !own.any(|build| build.pinned || build.digests.contains(&kept.digest))
+            && unusable.iter().all(|rejected| rejected.digest != kept.digest)
+    };
+    let kept = assignment.spec.previous.iter().flat_map(|previous| previous.builds.iter());
+    let missing: Vec<&ImageBuild> = kept.filter(is_missing).collect();
     // Each workload of Argo CD or Flux costs a request, and keeps its new template until the outcome changes.
-    if footprint.has_managed_workloads() && assignment.reported_outcome() == Some(assessment.outcome) {
+    let is_unchanged = footprint.has_managed_workloads() && assignment.reported_outcome() == Some(assessment.outcome);
+    let is_marked = is_unchanged || recorded.iter().all(|build| build.replaced);
+    let has_unusable = recorded.iter().any(|build| builds::is_rejected(build, unusable));
+    if assessment.workload.is_none() || (is_marked && missing.is_empty() && !has_unusable) {
         return Ok(());
     }
     let sets = read_pod_sets(client, footprint).await?;
-    builds::mark_replaced(&mut assessment.records_mut(assignment).builds, &sets);
+    let recorded = &mut assessment.records_mut(assignment).builds;
+    recorded.retain(|build| !builds::is_rejected(build, unusable));
+    builds::recover(recorded, &missing, &sets);
+    builds::mark_replaced(recorded, &sets);
     Ok(())
 }
 
-/// Returns true if the assessment is that of a rollback whose objects are restored, and whose builds are not confirmed yet.
+/// Returns what the pods must not run, if the assessment is that of objects that have returned to an earlier state.
 ///
-/// A tag that moves after that is no concern of the rollback.
-pub(super) fn needs_check(assignment: &Assignment, assessment: &Assessment) -> bool {
+/// Once their builds are confirmed, a tag may move to any build but a rejected one.
+pub(super) fn find_check<'a>(assignment: &'a Assignment, assessment: &Assessment) -> Option<Check<'a>> {
     use ReportOutcome::{Healthy, Progressing, Reverted, UpdateBlocked};
-    let Some((records, observed)) = assignment.workload_records().zip(assessment.workload.as_ref()) else {
-        return false;
-    };
+    let spec = &assignment.spec;
+    let observed = assessment.workload.as_ref()?;
     // The footprint was read before this reconcile restored the workloads, none of which is healthy yet.
     let is_outdated = assignment.applied_hash() != assessment.applied_hash.as_deref() && !observed.healthy;
-    assignment.restores_builds()
-        && assignment.spec.on_drift == OnDrift::Repair
-        && matches!(assessment.outcome, Progressing | UpdateBlocked | Healthy | Reverted)
-        && assessment.applied_hash.is_some()
-        && !is_outdated
-        && !records.builds.is_empty()
-        && records.builds_restored_at != Some(assignment.spec.fence)
+    let is_applied = matches!(assessment.outcome, Progressing | UpdateBlocked | Healthy | Reverted)
+        && assessment.applied_hash.is_some();
+    let is_rollback = assignment.effective_intent() == Intent::Rollback;
+    let may_pin = spec.on_drift == OnDrift::Repair;
+    let records = assessment.workload_records.as_ref().or(assignment.workload_records());
+    let is_restoring = may_pin
+        && (is_rollback || assignment.is_fallback())
+        && records.is_some_and(|records| !records.builds.is_empty() && records.builds_restored_at != Some(spec.fence));
+    let watches_rejected = !spec.rejected_builds.is_empty() && (may_pin || is_rollback);
+    (is_applied && !is_outdated && (is_restoring || watches_rejected))
+        .then_some(Check { is_restoring, rejected: &spec.rejected_builds })
 }
 
-/// Corrects the assessment of a rollback by the builds that its pods run. Returns true if an image has to be pinned.
+/// What the pods show about their builds.
+#[derive(Default)]
+struct Findings {
+    /// One verdict for each recorded build.
+    verdicts: Vec<Verdict>,
+    /// The rejected builds that pods run.
+    rejected: Vec<ImageBuild>,
+    /// The problems of the containers that run a rejected build, and have no record of another one.
+    unrecorded: Vec<String>,
+}
+
+/// Corrects the assessment by the builds that the pods run. Returns true if an image has to be pinned.
 pub(super) async fn verify(
     client: &Client,
     assignment: &Assignment,
+    check: Check<'_>,
     footprint: &Footprint,
     assessment: &mut Assessment,
 ) -> Result<bool, Error> {
     let recorded = &assessment.records_mut(assignment).builds;
-    let mut verdicts = vec![Verdict::Restored; recorded.len()];
-    for set in read_pod_sets(client, footprint).await? {
-        if !recorded.iter().any(|build| builds::applies_to(build, &set)) {
-            continue;
-        }
-        let pods = list_pods(client, &set).await?;
-        for (build, verdict) in recorded.iter().zip(&mut verdicts) {
-            if builds::applies_to(build, &set) {
-                *verdict = builds::judge(build, &set, &pods);
+    let mut findings = Findings { verdicts: vec![Verdict::Restored; recorded.len()], ..Findings::default() };
+    for set in read_pod_sets(client, footprint).await?.iter().filter(|set| check.covers(recorded, set)) {
+        let pods = list_pods(client, set).await?;
+        for (build, verdict) in recorded.iter().zip(&mut findings.verdicts) {
+            if builds::applies_to(build, set) {
+                *verdict = builds::judge(build, check, set, &pods);
             }
         }
+        for (rejected, pod) in check.find_rejected(recorded, set, &pods) {
+            let is_recorded = recorded.iter().any(|one| one.is_of_container(&rejected) && builds::applies_to(one, set));
+            if !is_recorded && !set.is_rolling && !set.is_status_stale {
+                let remedy = "point the tag to the accepted build again and restart the pods, or release a fix";
+                findings.unrecorded.push(describe_moved_tag(&rejected, &pod, remedy));
+            }
+            findings.rejected.push(rejected);
+        }
     }
-    if verdicts.iter().any(|verdict| *verdict != Verdict::Restored) {
+    if assignment.spec.intent == Intent::Rollback
+        && let Some(observed) = &mut assessment.workload
+    {
+        observed.builds = ImageBuild::collect(findings.rejected.clone());
+    }
+    // After a rollback, the agent changes nothing until the hub assigns it again.
+    if assignment.spec.on_drift == OnDrift::Report {
+        return Ok(false);
+    }
+    if !findings.unrecorded.is_empty() || findings.verdicts.iter().any(|verdict| *verdict != Verdict::Restored) {
         watch_scopes::mark_unwatched();
     }
-    Ok(apply_verdicts(assignment, &verdicts, assessment))
+    Ok(apply_findings(assignment, findings, assessment))
 }
 
-/// Adds the verdicts, one for each recorded build, to an assessment. Returns true if an image has to be pinned.
-fn apply_verdicts(assignment: &Assignment, verdicts: &[Verdict], assessment: &mut Assessment) -> bool {
+/// Adds the findings to an assessment. Returns true if an image has to be pinned.
+fn apply_findings(assignment: &Assignment, findings: Findings, assessment: &mut Assessment) -> bool {
+    let Findings { verdicts, unrecorded: mut problems, .. } = findings;
+    let is_blocked = !problems.is_empty() || verdicts.iter().any(|verdict| matches!(verdict, Verdict::Blocked(_)));
     let is_healthy = assessment.workload.as_ref().is_some_and(|observed| observed.healthy);
     let records = assessment.records_mut(assignment);
-    let mut problems = Vec::new();
-    for (build, verdict) in records.builds.iter_mut().zip(verdicts) {
+    for (build, verdict) in records.builds.iter_mut().zip(&verdicts) {
         if matches!(verdict, Verdict::NeedsPin(_)) {
             build.pinned = true;
             build.revision = match assignment.effective_intent() {
@@ -114,7 +161,6 @@ fn apply_verdicts(assignment: &Assignment, verdicts: &[Verdict], assessment: &mu
         return false;
     }
     let message = truncate_message(&problems.join("; "));
-    let is_blocked = verdicts.iter().any(|verdict| matches!(verdict, Verdict::Blocked(_)));
     if assessment.outcome == ReportOutcome::Healthy {
         assessment.outcome = if is_blocked { ReportOutcome::UpdateBlocked } else { ReportOutcome::Progressing };
     }
@@ -136,8 +182,8 @@ fn apply_verdicts(assignment: &Assignment, verdicts: &[Verdict], assessment: &mu
 }
 
 fn describe_problem(build: &ContainerBuild, verdict: &Verdict) -> Option<String> {
-    let ContainerBuild { workload, container, image, .. } = build;
-    let digest = build.digests.first()?;
+    let build = build.main_build()?;
+    let digest = &build.digest;
     let (pod, remedy) = match verdict {
         Verdict::Restored => return None,
         Verdict::Replacing(pod) => (pod, "it is being replaced".to_owned()),
@@ -146,9 +192,14 @@ fn describe_problem(build: &ContainerBuild, verdict: &Verdict) -> Option<String>
             (pod, format!("point the tag to {digest} again and restart the pods, or release a fix"))
         }
     };
-    Some(format!(
+    Some(describe_moved_tag(&build, pod, &remedy))
+}
+
+fn describe_moved_tag(build: &ImageBuild, pod: &str, remedy: &str) -> String {
+    let ImageBuild { workload, container, image, .. } = build;
+    format!(
         "{workload}: tag {image} has moved, and container '{container}' of pod '{pod}' runs another build than before; {remedy}"
-    ))
+    )
 }
 
 /// Names the pinned images that the workloads have.
@@ -169,6 +220,10 @@ mod tests {
     use super::*;
     use crate::apply::state_machine::build_assessment;
     use crate::cluster::assignment::fixtures::{assignment, read_accepted};
+
+    fn findings(verdict: Verdict) -> Findings {
+        Findings { verdicts: vec![verdict], ..Findings::default() }
+    }
 
     fn healthy_rollback() -> (Assignment, Assessment) {
         let mut object = assignment(5);
@@ -195,7 +250,7 @@ mod tests {
             (Verdict::Blocked(pod()), ReportOutcome::UpdateBlocked, false),
         ] {
             let (assignment, mut assessment) = healthy_rollback();
-            assert_eq!(apply_verdicts(&assignment, &[verdict], &mut assessment), is_pinned);
+            assert_eq!(apply_findings(&assignment, findings(verdict), &mut assessment), is_pinned);
             let records = assessment.workload_records.unwrap();
             assert_eq!((assessment.outcome, records.builds[0].pinned), (outcome, is_pinned));
             assert_eq!(records.builds_restored_at, None);
@@ -206,10 +261,10 @@ mod tests {
     #[test]
     fn rule_30_builds_are_checked_until_they_are_confirmed() {
         let (mut assignment, mut assessment) = healthy_rollback();
-        assert!(needs_check(&assignment, &assessment));
-        assert!(!apply_verdicts(&assignment, &[Verdict::Restored], &mut assessment));
+        assert!(find_check(&assignment, &assessment).is_some());
+        assert!(!apply_findings(&assignment, findings(Verdict::Restored), &mut assessment));
         assert_eq!(assessment.outcome, ReportOutcome::Healthy);
         assignment.status.as_mut().unwrap().workload_records = assessment.workload_records.clone().map(Box::new);
-        assert!(!needs_check(&assignment, &assessment));
+        assert!(find_check(&assignment, &assessment).is_none());
     }
 }

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Revision;
+use crate::{ImageBuild, Revision};
 
 /// What one container of a workload ran before its update.
 #[allow(clippy::struct_excessive_bools)] // The flags are independent facts.
@@ -16,7 +16,7 @@ pub struct ContainerBuild {
     /// The name of the container or init container.
     #[schemars(length(max = 63))]
     pub container: String,
-    /// The image in the pod template, which has no digest.
+    /// The image in the pod template, without its digest.
     #[schemars(length(max = ContainerBuild::MAX_IMAGE_BYTES))]
     pub image: String,
     /// The image in the pods, if an admission policy has rewritten it.
@@ -53,6 +53,22 @@ impl ContainerBuild {
     pub fn pinned_image(&self) -> Option<String> {
         let digest = self.digests.first().filter(|_| self.pinned)?;
         Some(format!("{}@{digest}", self.image))
+    }
+
+    /// Returns the build that most pods ran.
+    pub fn main_build(&self) -> Option<ImageBuild> {
+        Some(ImageBuild {
+            workload: self.workload.clone(),
+            container: self.container.clone(),
+            image: self.image.clone(),
+            digest: self.digests.first()?.clone(),
+            ..ImageBuild::default()
+        })
+    }
+
+    /// Returns true if `other` is a build of the same container.
+    pub fn is_of_container(&self, other: &ImageBuild) -> bool {
+        self.container == other.container && self.workload == other.workload
     }
 
     /// Returns true if `image` is the recorded one, with or without its pin.

@@ -86,6 +86,7 @@ impl Cluster {
             text(&request.body["metadata"]["name"]).clone_into(&mut route.name);
         }
         let response = match (request.method.as_str(), route.plural.as_str()) {
+            ("GET", "pods") if self.forbids_pods => return Err(failure(403, "Forbidden", "pods is forbidden")),
             ("GET", _) if route.name.is_empty() => return Ok(Arc::new(self.respond_with_list(&route))),
             ("GET", _) => return self.read(&route),
             ("POST", "selfsubjectaccessreviews") => {

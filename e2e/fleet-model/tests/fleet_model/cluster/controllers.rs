@@ -47,6 +47,17 @@ impl Cluster {
         Some(template)
     }
 
+    /// Deletes a pod of the application without regard for its Service.
+    pub fn evict(&mut self) {
+        let Some(index) = self.pods.iter().position(|pod| pod.build != 0 && !pod.is_hook()) else { return };
+        let workload = self.pods.remove(index).workload;
+        // The agent watches the status, which shows the missing pod.
+        if let Some(deployment) = self.get(&workload).cloned() {
+            self.set_status(&workload, &deployment, json!({}));
+        }
+        self.has_work = true;
+    }
+
     pub(super) fn delete_dependents(&mut self, owner: &str) {
         self.replica_sets.retain(|set| set.deployment != owner);
         while self.delete_pod(|pod| pod.workload == owner) {}

@@ -111,6 +111,10 @@ fn apply_waiver(run: &mut Run, waiver: Waiver, now: Timestamp) -> &'static str {
             run.removal = Removal::Confirmed;
             "The run deletes the objects that its revision drops, wave by wave."
         }
+        Waiver::MovedTag => {
+            run.moved_tag = None;
+            "The run continues with the builds that its clusters have pulled so far."
+        }
         Waiver::MissingMetrics => {
             run.gating.waivers.missing_metrics = true;
             "The run continues. Its gate passes only if the revision adds request metrics."

@@ -1,11 +1,11 @@
 //! Notices a rejected revision that is back on a member without an assignment (rule 30).
 //!
 //! A restore of the member from a backup can bring it back, and so can an old deploy job or a `kubectl rollout undo` after
-//! the rollback. Once the record names the revision again, the member's target replaces it.
+//! the rollback. So can a pod that starts after its tag has moved. Once the record names the revision again, the member's target replaces it.
 
 use std::collections::BTreeMap;
 
-use crds::{OnDrift, ReportOutcome, Revision, RunOutcome, WorkloadObservation};
+use crds::{Intent, OnDrift, ReportOutcome, Revision, RunOutcome, WorkloadObservation};
 
 use crate::common::MemberName;
 use crate::decide::build_assignment::accepted_hashes;
@@ -21,6 +21,8 @@ use crate::target::rejected_revision;
 pub(super) enum Regression {
     /// The member runs this rejected revision.
     Returned(Revision),
+    /// The member cannot roll back from this revision, because it was restored to a time before its previous state.
+    Rewound(Revision),
     /// The member has lost the accepted revision, and its assignment will not bring that back.
     Lost,
 }
@@ -32,10 +34,21 @@ pub(super) fn find_regression(
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Option<Regression> {
-    let (_, report) = inputs.report(name)?;
+    let (assignment, report) = inputs.report(name)?;
+    let is_rollback = assignment.intent == Intent::Rollback && record.phase.is_rollback_assigned();
     let find_returned = || find_returned(name, record, report.workload.as_ref()?, state, inputs);
     match (record.phase, report.outcome) {
         (MemberPhase::RolledBack { .. }, _) if report.is_drifted() => find_returned().map(Regression::Returned),
+        // For an inherited state, this outcome means that someone has changed the workload (rule 51).
+        (_, ReportOutcome::PreviousChanged) if is_rollback && assignment.inherited.is_none() => {
+            Some(Regression::Rewound(assignment.revision.clone()))
+        }
+        (MemberPhase::RolledBack { .. }, _) if is_rollback && !report.workload.as_ref()?.builds.is_empty() => {
+            // A member that never had the accepted revision gets it next.
+            let is_final = state.accepted_revision().is_none_or(|one| record.content.revision() == Some(one));
+            let is_new = is_unwanted(&assignment.revision, state) && rejected_revision(name, state, inputs).is_none();
+            (is_final && is_new).then(|| Regression::Returned(assignment.revision.clone()))
+        }
         (MemberPhase::Observing, ReportOutcome::Observed) => find_returned().map(Regression::Returned),
         (MemberPhase::Unhealthy { .. }, outcome @ (ReportOutcome::Drifted | ReportOutcome::PreviousChanged)) => {
             let run = state.accepted_run().filter(|run| run.id == record.run && !run.can_undo(record))?;
@@ -114,17 +127,43 @@ fn find_images(
 
 /// Corrects the record of a member that is reserved in the draft.
 pub(super) fn record_regression(draft: &mut Draft<'_>, name: &MemberName, regression: Regression) {
-    let Regression::Returned(revision) = regression else { return observe_again(draft, name) };
-    let containers = find_images(&revision, name, &draft.state, draft.inputs).unwrap_or_default().into_keys();
+    match regression {
+        Regression::Lost => observe_again(draft, name),
+        Regression::Returned(revision) => {
+            let containers = find_images(&revision, name, &draft.state, draft.inputs).unwrap_or_default().into_keys();
+            if let Some(point) = draft.record_mut(name).and_then(|record| record.restore_point.as_mut()) {
+                // The observation must not become the previous state of the next update.
+                point.updated = UpdateStatus::Yes;
+                point.containers.extend(containers);
+            }
+            let message = format!(
+                "Rejected revision {} runs on cluster {name} again, for example after a restore from a backup, or because a tag has moved. It is being replaced.",
+                revision.short()
+            );
+            draft.emit_event(EventKind::Warning, "RejectedRevisionReturned", &message);
+            reopen_rollback(draft, name, &revision);
+        }
+        Regression::Rewound(revision) => {
+            if let Some(record) = draft.record_mut(name) {
+                record.forget_previous();
+                record.phase = MemberPhase::Planned;
+            }
+            let message = format!(
+                "Cluster {name} cannot roll back from revision {}, because it is older than its previous state, for example after a restore from a backup. It needs the accepted revision or a fix.",
+                revision.short()
+            );
+            draft.emit_event(EventKind::Warning, "PreviousChanged", &message);
+            reopen_rollback(draft, name, &revision);
+        }
+    }
+}
+
+/// Records that a member may have a revision again, which keeps the rollback of that revision from being complete.
+fn reopen_rollback(draft: &mut Draft<'_>, name: &MemberName, revision: &Revision) {
     let Some(record) = draft.record_mut(name) else { return };
     record.content = ClusterContent::unconfirmed(Some(revision.clone()));
-    // The observation must not become the previous state of the next update.
-    record.set_updated(UpdateStatus::Yes);
-    if let Some(point) = &mut record.restore_point {
-        point.containers.extend(containers);
-    }
-    if !draft.state.revision_phase(&revision).is_unaccepted() {
-        draft.state.record_event(&revision, RevisionEvent::Assigned);
+    if !draft.state.revision_phase(revision).is_unaccepted() && draft.state.accepted_revision() != Some(revision) {
+        draft.state.record_event(revision, RevisionEvent::Assigned);
     }
     // The run becomes `RolledBack` again when the member confirms.
     let latest = draft.state.run().filter(|run| run.phase == RunPhase::RolledBack && !run.is_accepted());
@@ -133,11 +172,6 @@ pub(super) fn record_regression(draft: &mut Draft<'_>, name: &MemberName, regres
     }
     draft.discard_tally();
     draft.needs_replan = true;
-    let message = format!(
-        "Rejected revision {} runs on cluster {name} again, for example after a restore from a backup. It is being replaced.",
-        revision.short()
-    );
-    draft.emit_event(EventKind::Warning, "RejectedRevisionReturned", &message);
 }
 
 /// Makes the accepted run observe a member and apply its revision again, as a return to content that the member has run.

@@ -1,0 +1,53 @@
+//! Finds the builds that an update has pulled, which the hub compares across members (rule 30). No I/O.
+
+use crds::{ContainerBuild, ImageBuild, WorkloadBaseline};
+
+use super::builds::list_started;
+use super::footprint::PodSet;
+use super::pods::PodFacts;
+use super::running_build::without_digest;
+
+/// What is known about a workload from before its update.
+#[derive(Clone, Copy)]
+pub struct BeforeUpdate<'a> {
+    /// The builds of all workloads.
+    pub builds: &'a [ContainerBuild],
+    /// The workload's baseline.
+    pub baseline: &'a WorkloadBaseline,
+    /// When the update started, in Unix seconds.
+    pub until: i64,
+}
+
+/// Returns the build of each container in the newest pod that the update has started.
+pub fn list(before: BeforeUpdate<'_>, set: &PodSet, pods: &[PodFacts]) -> Vec<ImageBuild> {
+    let workload = set.key();
+    let recorded = before.builds.iter().filter(|build| build.workload == workload);
+    if recorded.clone().any(|build| !build.replaced && build.template == set.template) {
+        return Vec::new();
+    }
+    let is_new = |pod: &PodFacts| pod.created_at >= before.until && !before.baseline.templates.contains(&pod.template);
+    let mut pulled = Vec::new();
+    for (container, image) in &set.images {
+        let started = list_started(container, pods);
+        let candidates = started.filter(|(pod, running)| is_new(pod) && running.has_tag_of(image) && !running.is_local);
+        let Some((_, running)) = candidates.max_by_key(|(pod, _)| pod.created_at) else { continue };
+        let old = recorded.clone().find(|build| build.container == *container && !build.local);
+        let has_old_image = old.is_some_and(|old| old.is_for_image(image));
+        // Each node may have cached another build of an unchanged image.
+        if has_old_image && !running.pulls_always {
+            continue;
+        }
+        let has_old_build = old.is_some_and(|old| old.digests.contains(&running.digest));
+        // A node that has the same layers under an older tag may report that tag's digest, and a mirror may have its own.
+        let is_alias = (has_old_build && !has_old_image) || without_digest(&running.image) != without_digest(image);
+        pulled.push(ImageBuild {
+            workload: workload.clone(),
+            container: container.clone(),
+            image: image.clone(),
+            digest: running.digest.clone(),
+            changed: old.is_some() && !has_old_build,
+            ambiguous: running.may_be_of_platform || is_alias || image.contains('@'),
+        });
+    }
+    pulled
+}

@@ -1,0 +1,106 @@
+//! The builds that the updates of each run have pulled (rule 30).
+//!
+//! A tag can be pushed again, so a revision does not say which build a cluster runs. One member's report can only hold a
+//! run or keep a rollback from completing. No cluster is ever given a digest that another one has reported.
+
+use crds::{ImageBuild, ImageBuilds, Revision};
+use serde::{Deserialize, Serialize};
+
+use crate::common::{MemberName, RunId};
+use crate::model::{RevisionPhase, RolloutState};
+
+/// The maximum number of builds: those of two full reports. The header is written in every decision.
+const MAX_BUILDS: usize = 32;
+
+/// The builds of the runs since the last two accepted revisions, in the order of their first reports.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PulledBuilds(Vec<PulledBuild>);
+
+/// A build, and the update that pulled it first.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PulledBuild {
+    pub run: RunId,
+    pub revision: Revision,
+    /// The revision that was accepted at the time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<Revision>,
+    pub member: MemberName,
+    pub build: ImageBuild,
+}
+
+/// An image for which one run has pulled two builds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MovedTag {
+    /// The image in the pod template.
+    pub image: String,
+    /// The member that reported the first build, and its digest.
+    pub first: (MemberName, String),
+    /// The member that reported the other build, and its digest.
+    pub other: (MemberName, String),
+}
+
+impl PulledBuilds {
+    /// Returns whether a run is known to have pulled a build.
+    pub(crate) fn contains(&self, run: RunId, build: &ImageBuild) -> bool {
+        self.0.iter().any(|known| known.run == run && is_same(&known.build, build))
+    }
+
+    /// Adds a build that its run has not pulled before. Returns the contradiction, if it shows that a tag has moved.
+    pub(crate) fn add(&mut self, pulled: PulledBuild) -> Option<MovedTag> {
+        if self.0.len() >= MAX_BUILDS {
+            // Only a later run may evict a build. Otherwise, two runs would evict each other's in every decision.
+            let oldest = self.0.iter().position(|known| known.run < pulled.run)?;
+            self.0.remove(oldest);
+        }
+        let moved = self.find_moved_tag(&pulled);
+        self.0.push(pulled);
+        moved
+    }
+
+    fn find_moved_tag(&self, pulled: &PulledBuild) -> Option<MovedTag> {
+        let PulledBuild { run, member, build, .. } = pulled;
+        let mut of_image = self.0.iter().filter(|known| known.run == *run && known.build.image == build.image);
+        if build.ambiguous || of_image.clone().any(|known| known.build.digest == build.digest) {
+            return None;
+        }
+        let first = of_image.find(|known| !known.build.ambiguous)?;
+        Some(MovedTag {
+            image: build.image.clone(),
+            first: (first.member.clone(), first.build.digest.clone()),
+            other: (member.clone(), build.digest.clone()),
+        })
+    }
+
+    /// Forgets the builds that were pulled before any of these revisions was accepted.
+    pub(crate) fn retain_since(&mut self, accepted: [Option<&Revision>; 2]) {
+        let start = self.0.iter().position(|known| accepted.contains(&known.base.as_ref()));
+        self.0.drain(..start.unwrap_or(self.0.len()));
+    }
+}
+
+fn is_same(one: &ImageBuild, other: &ImageBuild) -> bool {
+    one.digest == other.digest && one.container == other.container && one.workload == other.workload
+}
+
+impl RolloutState {
+    /// Returns the builds that a member must not run once it has returned to `target`, the latest first.
+    ///
+    /// These are the builds that have replaced those of the accepted revision, unless `target` has pulled them too.
+    pub(crate) fn rejected_builds(&self, target: Option<&Revision>) -> ImageBuilds {
+        let all = &self.header.pulled_builds.0;
+        let accepted = self.accepted_revision();
+        let is_trusted = |known: &&PulledBuild| {
+            Some(&known.revision) == target
+                || matches!(self.revision_phase(&known.revision), RevisionPhase::Accepted | RevisionPhase::Replaced)
+        };
+        let mut rejected: Vec<ImageBuild> = Vec::new();
+        for known in all.iter().skip_while(|known| known.base.as_ref() != accepted).filter(|known| known.build.changed)
+        {
+            let mut excluded = all.iter().filter(is_trusted).map(|trusted| &trusted.build).chain(&rejected);
+            if !excluded.any(|build| is_same(build, &known.build)) {
+                rejected.push(known.build.clone());
+            }
+        }
+        ImageBuild::collect(rejected.into_iter().rev())
+    }
+}
