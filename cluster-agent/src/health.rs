@@ -20,7 +20,6 @@ pub mod outage;
 mod pod_canary;
 pub mod pods;
 pub mod progress;
-pub mod pulled_builds;
 pub mod readiness;
 mod running_build;
 pub mod stuck_pods;

@@ -129,10 +129,9 @@ impl Assignment {
     /// Returns true if the accepted revision replaces a rejected one.
     pub fn is_fallback(&self) -> bool {
         let spec = &self.spec;
-        spec.accepted
+        spec.returning
             && self.effective_intent() != Intent::Rollback
             && spec.running_revision.as_ref().is_some_and(|running| *running != spec.revision)
-            && (self.returns_to_earlier_state() || !spec.rejected_builds.is_empty())
     }
 
     /// Returns the pinned builds that the desired state must keep.

@@ -1,10 +1,10 @@
 use crds::WorkloadBaseline;
 use serde_json::json;
 
+use super::pulled::BeforeUpdate;
 use super::*;
 use crate::cluster::workload::fixtures::{DEPLOYMENT, workload};
 use crate::health::footprint::Footprint;
-use crate::health::pulled_builds::{self, BeforeUpdate};
 
 const ROLLING: (&str, &str) = ("  replicas: 3\n  updated", "  replicas: 4\n  updated");
 
@@ -186,7 +186,7 @@ fn rule_30_update_reports_the_builds_that_it_has_pulled() {
         let mut pods = [pod(image, &format!("shop@{}", digest(build)))];
         edit(&mut pods[0].builds[1]);
         let before = BeforeUpdate { builds: &old, baseline: &WorkloadBaseline::default(), until: 0 };
-        let found = pulled_builds::list(before, &pod_set(&[("shop:v1", image)]), &pods);
+        let found = pulled::list(before, &pod_set(&[("shop:v1", image)]), &pods);
         found.first().map(|build| (build.changed, build.ambiguous))
     };
     assert_eq!(pulled("shop:v2", 'b', |_| ()), Some((true, false)));

@@ -65,6 +65,10 @@ pub struct RolloutAssignmentSpec {
     /// added to one of its images. Defaults to false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepted: bool,
+    /// Whether the cluster returns to the accepted revision, because it has run it before or may have a rejected one. Only
+    /// then may an update restore a build that the cluster has run. Defaults to false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub returning: bool,
     /// The action that the agent should take: Observe, Apply, Rollback or Withdraw.
     pub intent: Intent,
     /// The fencing token that orders all assignments. An agent never accepts a fence lower than one it has already
@@ -96,8 +100,8 @@ pub struct RolloutAssignmentSpec {
     /// rollout applied. Otherwise the agent restores nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inherited: Option<CopyOnWrite<PreviousStateOrigin>>,
-    /// The builds that unaccepted revisions have introduced. Set for Rollback, and if the cluster returns to the accepted
-    /// revision. A pod that runs one of them shows that its tag has moved. At most 3 KiB.
+    /// The builds that unaccepted revisions have introduced. Set for Rollback, and for the accepted revision.
+    /// A pod that runs one of them shows that its tag has moved. At most 3 KiB.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = ImageBuild::MAX_LIST_ITEMS))]
     pub rejected_builds: ImageBuilds,
@@ -474,8 +478,8 @@ pub struct WorkloadObservation {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 64))]
     pub rewritten: BTreeMap<String, String>,
-    /// With Observe, the builds that the pods run. With Apply, those that the update has pulled. With
-    /// Rollback, those of rejectedBuilds that a restored workload runs. At most 3 KiB.
+    /// With Observe, the builds that the pods run. With Rollback or an accepted revision, those of rejectedBuilds
+    /// that they run. With any other Apply, those that the update has pulled. At most 3 KiB.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = ImageBuild::MAX_LIST_ITEMS))]
     pub builds: ImageBuilds,

@@ -71,6 +71,9 @@ async fn rollback_restores_the_build_of_a_moved_tag() {
     }
     workload.roll_out("moved", "{canary: {steps: [{setWeight: 100, approval: Required}]}}", None).await;
     workload.wait_for_reason("Approval").await;
+    push_release("moved", "--error-ratio=0.25").await;
+    shell().run("kubectl delete pods -n shop -l app=moving").await;
+    assert_contains_all(&workload.wait_for_reason("TagMoved").await, &["checkout:moved"]);
     shell().run("kubectl clusterrollout abort moving --reason errors").await;
     workload.expect_outcome(Phase::RolledBack, &format!("moving@{digest}")).await;
     assert_eq!(kubectl().ok(&get).await.unwrap(), old_build);

@@ -24,13 +24,13 @@ use crate::cluster::{Error, watch_scopes};
 use crate::common::clock::now;
 use crate::common::logging::with_causes;
 use crate::health::baseline::{self, ExcusedPods};
+use crate::health::builds::pulled::{self, BeforeUpdate};
 use crate::health::crashes::Crashes;
 use crate::health::evidence::FailedPod;
 use crate::health::footprint::{Footprint, PodSet};
 use crate::health::gitops::Visibility;
 use crate::health::pods::{has_new_outdated_pods, has_rejected_pods, list_pods, list_pods_and_ignored, read_pod_sets};
 use crate::health::progress::PodCounts;
-use crate::health::pulled_builds::{self, BeforeUpdate};
 use crate::health::{self, outage};
 
 /// The shortest time between two lists, and the delay of an extra one within the default `minReadySeconds`.
@@ -169,6 +169,7 @@ impl PodTracker {
 fn reject_unreadable(error: Error, assessment: &mut Assessment) -> Result<(), Error> {
     let Some(reason) = error.rejection() else { return Err(error) };
     assessment.outcome = ReportOutcome::Rejected;
+    assessment.cause = None;
     assessment.message = format!(
         "the agent cannot record which builds the pods run, so it could not confirm a rollback: {reason}; restore the agent's role from the member chart"
     );
@@ -427,7 +428,7 @@ impl TrackedRun {
             let before = set.find_baseline(assignment.baselines());
             if !assignment.spec.accepted {
                 let before = BeforeUpdate { builds: assignment.builds(), baseline: &before, until: self.started_at };
-                pulled.extend(pulled_builds::list(before, &set, &pods));
+                pulled.extend(pulled::list(before, &set, &pods));
             }
             let restarts = baseline::excuse_restarts(&before, &mut pods, now).map(|text| format!("{set}: {text}"));
             self.excused = restarts.clone().or(self.excused.take());

@@ -27,21 +27,14 @@ pub struct Fleet {
     pub files: [Payload; 2],
     /// Whether the main rollout is created again once its deletion ends.
     pub awaits_creation: bool,
-    /// Whether a user has run `kubectl rollout undo`, and whether the rollout was deleted after that.
-    pub undo: Undo,
+    /// Whether a user has run `kubectl rollout undo`.
+    pub has_undo: bool,
+    /// Whether the rollout may have forgotten a member. Like any takeover from kubectl, the next one after an undo needs
+    /// `forceConflicts`.
+    pub has_release: bool,
     pub oracle: Oracle,
     /// What has happened, if it is recorded.
     pub trace: Option<Vec<String>>,
-}
-
-/// What has become of the fields that `kubectl rollout undo` owns.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Undo {
-    None,
-    /// The rollout takes them back with its next revision.
-    Known,
-    /// The rollout was deleted. Like any takeover from kubectl, the next one needs `forceConflicts`.
-    Forgotten,
 }
 
 impl Fleet {
@@ -54,7 +47,8 @@ impl Fleet {
             registry: Registry::default(),
             files: Default::default(),
             awaits_creation: false,
-            undo: Undo::None,
+            has_undo: false,
+            has_release: false,
             oracle: Oracle::default(),
             trace: None,
         };

@@ -40,6 +40,8 @@ pub struct Hub {
     pub events: Vec<String>,
     /// Set by a negative control.
     pub hides_recipients: bool,
+    /// Whether the user has set `forceConflicts`.
+    pub forces_conflicts: bool,
 }
 
 #[derive(Clone)]
@@ -108,10 +110,13 @@ impl Hub {
             "generation": current.map_or(1, |spec| spec.generation + 1),
             "creationTimestamp": current.map_or(Timestamp::from_secs(self.now), |spec| spec.created_at).to_time(),
         });
-        let object = json!({
+        let mut object = json!({
             "apiVersion": "rollout.example.com/v1alpha1", "kind": "ClusterScopeRollout",
             "metadata": metadata, "spec": payload.to_spec(strategy),
         });
+        if self.forces_conflicts {
+            object["spec"]["forceConflicts"] = true.into();
+        }
         let spec = Arc::new(rollout_core::validate(&serde_json::from_value(object).unwrap()).unwrap());
         let manifests = payload.manifests().into_iter().filter(|_| !payload.is_image).map(Manifest);
         let bundled = manifests.map(|manifest| (manifest.object(), PackedJson::new(manifest.0))).collect();

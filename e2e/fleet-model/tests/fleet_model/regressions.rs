@@ -154,3 +154,29 @@ fn rule_30_member_whose_pods_cannot_be_listed_is_not_updated() {
     runner.play(&mut fleet, &[]).unwrap();
     assert_eq!(waiting_reason(&fleet), None);
 }
+
+#[test]
+fn rule_34_fallback_of_a_deleted_rollout_leaves_the_objects_that_have_moved() {
+    let setup = Setup { strategy: Strategy { has_pod_canary: true, max_failures: 1 }, ..TWO_ROLLOUTS };
+    assert_passes(setup, &[Move(Admin), Wait(30), Move(Worker), Rounds(3), Delete]);
+}
+
+#[test]
+fn rule_30_released_member_that_pulls_a_rejected_build_keeps_the_rollback_incomplete() {
+    let events = [Release(Good), Wait(130), DeleteMember(1), Rounds(2), Act(Rollback), Return(1)];
+    for content in [Content::App, Content::Image] {
+        assert_passes(Setup { content, ..ON_LATEST }, &events);
+        assert_passes(Setup { content, ..ON_LATEST }, &[&events[..], &[Finish, Fix]].concat());
+    }
+}
+
+#[test]
+fn rule_51_deleted_rollout_rolls_back_to_an_inherited_installation() {
+    assert_passes(ON_LATEST, &[Move(Admin), Wait(90), Delete, Release(Good), Create, Wait(50), Delete]);
+}
+
+#[test]
+fn rule_22_forced_fix_reaches_a_member_that_was_undone_and_released() {
+    let setup = Setup { content: Content::App, ..TWO_ROLLOUTS };
+    assert_passes(setup, &[Release(Good), Wait(130), Undo(0), Deselect(0), Fix]);
+}

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::agent::AgentProcess;
 use crate::cluster::registry::Quality;
 use crate::cluster::{NAMESPACE, key};
-use crate::fleet::{Fleet, Undo};
+use crate::fleet::Fleet;
 use crate::hub::{MAIN, ROLLOUTS, SECOND};
 use crate::member::Registration;
 use crate::oracle::{Oracle, Verdict, check_converged, check_fix_started};
@@ -52,11 +52,9 @@ impl Fleet {
 
     pub fn perform(&mut self, process: &mut AgentProcess, event: Event) -> Verdict {
         self.log(|| format!("{event:?}"));
-        match (event, self.undo) {
-            (Event::Undo(_), Undo::None) => self.undo = Undo::Known,
-            (Event::Delete | Event::Orphan, Undo::Known) => self.undo = Undo::Forgotten,
-            _ => {}
-        }
+        self.has_undo |= matches!(event, Event::Undo(_));
+        self.has_release |=
+            matches!(event, Event::Delete | Event::Orphan | Event::Deselect(_) | Event::DeleteMember(_));
         match event {
             Event::Rounds(count) => return (0..count).try_for_each(|_| self.run_round(process).map(drop)),
             Event::Wait(seconds) => {
@@ -229,19 +227,20 @@ impl Fleet {
         self.perform(process, Event::Wait(FIX_SECONDS))?;
         self.with_oracle(|_, world| check_fix_started(world))?;
         // A member's deletion may have to end first, and each hold takes one action.
-        for _ in 0..4 {
+        for _ in 0..5 {
             (0..self.members.len()).for_each(|index| self.move_member(index, Event::Return(index)));
             self.finish(process)?;
             if self.with_oracle(|_, world| check_converged(world)).is_ok() {
                 break;
             }
+            let waiting = self.hub.find(MAIN).and_then(|rollout| self.hub.summarize(rollout).status.waiting_on);
+            if self.has_undo && self.has_release && waiting.is_some_and(|waiting| waiting.reason == Reason::Rejected) {
+                self.hub.forces_conflicts = true;
+                self.hub.apply(MAIN, &self.files[0], self.setup.strategy);
+            }
             self.act(MAIN, ActionKind::Resume);
             // Only the main rollout has a new revision.
             _ = self.act(SECOND, ActionKind::Resume) || self.act(SECOND, ActionKind::Retry);
-        }
-        let waiting = self.hub.find(MAIN).and_then(|rollout| self.hub.summarize(rollout).status.waiting_on);
-        if self.undo == Undo::Forgotten && waiting.is_some_and(|waiting| waiting.reason == Reason::Rejected) {
-            return Ok(());
         }
         self.with_oracle(|_, world| check_converged(world))
     }

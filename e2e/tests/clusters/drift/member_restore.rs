@@ -41,11 +41,7 @@ async fn rule_30_restored_member_is_rolled_back_again() {
         wait_for_phase(&playground, name, Phase::RolledBack).await;
     }
 
-    while_stopped(&playground, |data| {
-        std::fs::remove_dir_all(data).unwrap();
-        copy_dir(&backup, data);
-    })
-    .await;
+    restore(&playground, &backup).await;
     for name in ["cart", "checkout"] {
         wait_for_describe(&playground, name, &["RejectedRevisionReturned"]).await;
     }
@@ -60,7 +56,27 @@ async fn rule_30_restored_member_is_rolled_back_again() {
     let get = ["-n", "shop", "get", "deployment", "cart", "-o=jsonpath={..containers[0].image}"];
     wait_for_output(&member_kubectl(&playground, EAST), &get, "registry.example.com/app:v1").await;
     wait_for_run(&playground, "cart", 2, Phase::RolledBack).await;
+
+    // The backup knows neither the accepted v3 nor the snapshot that the rollback of v4 restores.
+    apply(&playground, &cart("v3", AT_ONCE)).await;
+    wait_for_run(&playground, "cart", 3, Phase::Succeeded).await;
+    apply(&playground, &cart("v4", WITH_APPROVAL)).await;
+    wait_for_reason(&playground, "cart", "Approval").await;
+    playground.plugin().ok(&["abort", "cart", "--reason", "errors"]).await.unwrap();
+    wait_for_run(&playground, "cart", 4, Phase::RolledBack).await;
+    restore(&playground, &backup).await;
+    wait_for_describe(&playground, "cart", &["older than its previous state"]).await;
+    wait_for_output(&member_kubectl(&playground, EAST), &get, "registry.example.com/app:v3").await;
+    wait_for_run(&playground, "cart", 4, Phase::RolledBack).await;
     stop_fleet(playground).await;
+}
+
+async fn restore(playground: &Playground, backup: &Path) {
+    while_stopped(playground, |data| {
+        std::fs::remove_dir_all(data).unwrap();
+        copy_dir(backup, data);
+    })
+    .await;
 }
 
 /// Runs `action` on the data directory of the member's etcd, while the member and its agent are stopped.

@@ -10,14 +10,15 @@ use serde_json::{Value, json};
 
 use crate::common::pods::{PodView, Pods, apply_objects, delete_workloads, workload};
 use crate::common::{
-    EAST, apply, controllers, eventually, kubectl_on, rollout_of, shared, wait_for_phase, wait_for_reason,
-    wait_until_applied,
+    EAST, apply, controllers, eventually, kubectl_on, rollout_of, shared, wait_for_describe, wait_for_phase,
+    wait_for_reason, wait_until_applied,
 };
 
 const REPLICAS: usize = 2;
 const LATEST: &str = "registry.example.com/app:latest";
 const OLD_BUILD: &str = "sha256:1111111111111111111111111111111111111111111111111111111111111111";
 const NEW_BUILD: &str = "sha256:2222222222222222222222222222222222222222222222222222222222222222";
+const OTHER_BUILD: &str = "sha256:3333333333333333333333333333333333333333333333333333333333333333";
 const WITH_APPROVAL: &str = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100, approval: Required}], soak: 0}}";
 const AT_ONCE: &str = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100}], soak: 0}}";
 
@@ -27,7 +28,8 @@ fn rule_30_rollback_restores_the_build_of_a_moved_tag() {
         tokio::join!(
             Box::pin(images_are_pinned(playground)),
             Box::pin(manifests_stay_pinned_through_a_revert(playground)),
-            Box::pin(unmoved_tag_is_not_pinned(playground)),
+            Box::pin(tag_is_pinned_only_once_it_has_moved(playground)),
+            Box::pin(tag_that_moves_during_a_run_holds_it(playground)),
         );
         delete_workloads(playground).await;
     });
@@ -60,10 +62,37 @@ async fn images_are_pinned(playground: &Playground) {
     app.assert_restored(&format!("{LATEST}@{OLD_BUILD}")).await;
 }
 
-async fn unmoved_tag_is_not_pinned(playground: &Playground) {
-    let app = App::create(playground, "moved-not", json!({})).await;
+async fn tag_is_pinned_only_once_it_has_moved(playground: &Playground) {
+    let app = App::create(playground, "moved-late", json!({})).await;
     app.while_running(app.release_and_abort(&app.images("v2"))).await;
     app.assert_restored(LATEST).await;
+
+    app.has_moved.store(true, Ordering::Relaxed);
+    app.replace_one_pod().await;
+    app.while_running(async {
+        wait_for_describe(playground, app.name, &["RejectedRevisionReturned"]).await;
+        app.wait_for_build(OLD_BUILD).await;
+        wait_for_phase(playground, app.name, Phase::RolledBack).await;
+    })
+    .await;
+    app.assert_restored(&format!("{LATEST}@{OLD_BUILD}")).await;
+}
+
+async fn tag_that_moves_during_a_run_holds_it(playground: &Playground) {
+    let app = App::create(playground, "moved-in-run", json!({})).await;
+    app.while_running(async {
+        app.release(&app.images("v2"), WITH_APPROVAL).await;
+        wait_for_reason(playground, app.name, "Approval").await;
+        app.has_v2_moved.store(true, Ordering::Relaxed);
+        app.replace_one_pod().await;
+        let message = wait_for_reason(playground, app.name, "TagMoved").await.waiting_on.unwrap().message;
+        assert!([NEW_BUILD, OTHER_BUILD].iter().all(|digest| message.contains(&digest[..19])), "{message}");
+        playground.plugin().ok(&["resume", app.name, "--reason", "same code"]).await.unwrap();
+        wait_for_reason(playground, app.name, "Approval").await;
+        playground.plugin().ok(&["approve", app.name]).await.unwrap();
+        wait_for_phase(playground, app.name, Phase::Succeeded).await;
+    })
+    .await;
 }
 
 /// The release changes only an environment variable, and its restart pulls the new build.
@@ -99,6 +128,8 @@ struct App<'a> {
     pods: Pods,
     /// Whether `latest` points to the new build.
     has_moved: AtomicBool,
+    /// Whether `v2` points to another build than the new one.
+    has_v2_moved: AtomicBool,
 }
 
 impl<'a> App<'a> {
@@ -109,7 +140,7 @@ impl<'a> App<'a> {
         containers.push(json!({"name": "proxy", "image": "registry.example.com/proxy:never-ready"}));
         apply_objects(playground, EAST, std::slice::from_ref(&manifest)).await;
         let pods = Pods::of_workload(playground, EAST, name).await;
-        let app = Self { playground, name, manifest, pods, has_moved: AtomicBool::new(false) };
+        let app = Self { playground, name, manifest, pods, has_moved: false.into(), has_v2_moved: false.into() };
         app.while_running(app.wait_for_build(OLD_BUILD)).await;
         kubectl_on(playground, EAST, &["-n", "shop", "rollout", "status", "deployment", name]).await;
         app
@@ -130,6 +161,10 @@ impl<'a> App<'a> {
         self.wait_for_build(NEW_BUILD).await;
         self.playground.plugin().ok(&["abort", self.name, "--reason", "errors"]).await.unwrap();
         wait_for_phase(self.playground, self.name, Phase::RolledBack).await;
+    }
+
+    async fn replace_one_pod(&self) {
+        self.pods.delete(&self.pods.list().await.unwrap()[0]).await.unwrap();
     }
 
     /// Asserts without waiting that all pods run the old build, and that the template has this image.
@@ -180,8 +215,13 @@ impl<'a> App<'a> {
         for container in status["containerStatuses"].as_array_mut().unwrap() {
             let image = container["image"].as_str().unwrap().to_owned();
             let (repository, tag) = image.split_once(':').unwrap();
-            let is_new = tag == "v2" || (tag == "latest" && self.has_moved.load(Ordering::Relaxed));
-            container["imageID"] = json!(format!("{repository}@{}", if is_new { NEW_BUILD } else { OLD_BUILD }));
+            let build = match tag {
+                "v2" if self.has_v2_moved.load(Ordering::Relaxed) => OTHER_BUILD,
+                "v2" => NEW_BUILD,
+                "latest" if self.has_moved.load(Ordering::Relaxed) => NEW_BUILD,
+                _ => OLD_BUILD,
+            };
+            container["imageID"] = json!(format!("{repository}@{build}"));
             container["ready"] = json!(true);
         }
         status

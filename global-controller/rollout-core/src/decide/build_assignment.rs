@@ -449,16 +449,20 @@ fn is_return(draft: &Draft<'_>, run: &Run, name: &MemberName, hash: &str) -> boo
     is_fallback || has_run_content || accepted_hashes(draft, name).last().is_some_and(|last| last == hash)
 }
 
-/// Returns [`RolloutAssignmentSpec::rejected_builds`]. A member that only catches up has its gate instead (rule 35).
-fn rejected_builds(draft: &Draft<'_>, run: &Run, name: &MemberName, intent: Intent) -> ImageBuilds {
-    let Draft { state, inputs, .. } = draft;
-    let Some(record) = state.members.get(name) else { return ImageBuilds::default() };
-    if intent == Intent::Rollback {
-        return state.rejected_builds(record.previous().and_then(|previous| previous.revision.as_ref()));
+/// Returns [`RolloutAssignmentSpec::rejected_builds`].
+fn rejected_builds(state: &RolloutState, run: &Run, intent: Intent, previous: Option<&PreviousState>) -> ImageBuilds {
+    match intent {
+        Intent::Rollback => state.rejected_builds(previous.and_then(|previous| previous.revision.as_ref())),
+        _ if run.is_accepted() => state.rejected_builds(Some(&run.revision)),
+        _ => ImageBuilds::default(),
     }
-    let is_return = run.is_accepted()
-        && (rejected_revision(name, state, inputs).is_some() || inputs.has_run_content(run, name, record));
-    if is_return { state.rejected_builds(Some(&run.revision)) } else { ImageBuilds::default() }
+}
+
+/// Returns whether a member gets the accepted `run` as a fallback, or has had its content before.
+fn is_returning(draft: &Draft<'_>, run: &Run, name: &MemberName) -> bool {
+    let Draft { state, inputs, .. } = draft;
+    let has_run_content = state.members.get(name).is_some_and(|record| inputs.has_run_content(run, name, record));
+    has_run_content || rejected_revision(name, state, inputs).is_some()
 }
 
 /// Builds an assignment with the content that `run` has for a member. The caller adds its policy and pod limit.
@@ -489,13 +493,15 @@ fn build_spec(
         rollout: header.name.to_string(),
         name: fields.object.name.clone(),
     });
+    let accepted = intent != Intent::Rollback && run.is_accepted();
     RolloutAssignmentSpec {
         member: member.to_string(),
         binding: draft.inputs.binding(member).cloned().unwrap_or_default().into(),
         rollout: AssignedRollout { name: header.name.to_string(), uid: header.uid.clone(), run: run.number.get() }
             .into(),
         revision: run.revision.clone(),
-        accepted: intent != Intent::Rollback && run.is_accepted(),
+        accepted,
+        returning: accepted && is_returning(draft, run, member),
         intent,
         fence: Fence::default(),
         workload: workload.map(Into::into),
@@ -503,9 +509,9 @@ fn build_spec(
         on_behalf_of: on_behalf_of.map(Into::into),
         expected_hash: None,
         pod_limit: None,
+        rejected_builds: rejected_builds(&draft.state, run, intent, previous.as_ref()),
         previous,
         inherited: draft.state.members.get(member).and_then(|record| record.inherited().cloned()),
-        rejected_builds: rejected_builds(draft, run, member, intent),
         retain_snapshot: false,
         running_revision: running_revision(draft, member, intent),
         deadline_seconds: run.rules.progress_deadline_seconds,

@@ -68,6 +68,7 @@ fn state_to_retain(draft: &Draft<'_>, name: &MemberName) -> Option<RetainedState
         binding_serial: draft.inputs.binding(name)?.serial,
         kind: PayloadKind::of(&run.payload.content),
         previous: point.state.clone(),
+        was_installed: point.is_installed(),
         origin: origin.into_inner(),
     })
 }
@@ -132,6 +133,7 @@ fn inherit(record: &mut MemberRecord, run: &Run, state: &RetainedState) {
     record.restore_point = Some(RestorePoint {
         inherited: Some(PreviousStateOrigin { scopes: Scopes::from_objects(&objects), ..state.origin.clone() }.into()),
         containers: state.origin.containers.iter().cloned().collect(),
+        was_installed: state.was_installed,
         ..RestorePoint::new(PreviousState { revision: None, ..state.previous.clone() }, UpdateStatus::Yes)
     });
 }

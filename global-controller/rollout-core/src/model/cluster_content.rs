@@ -121,6 +121,11 @@ impl RestorePoint {
             inherited: None,
         }
     }
+
+    /// Returns whether restoring this state is known to leave the manifests installed.
+    pub(crate) fn is_installed(&self) -> bool {
+        self.was_installed || self.state.revision.is_some()
+    }
 }
 
 /// Whether the rollout has changed a member since it last observed it in a final state.

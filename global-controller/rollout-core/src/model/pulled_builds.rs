@@ -45,6 +45,11 @@ impl PulledBuilds {
         self.0.iter().any(|known| known.run == run && is_same(&known.build, build))
     }
 
+    /// Returns the revision that last pulled a build.
+    pub(crate) fn revision_of(&self, build: &ImageBuild) -> Option<&Revision> {
+        Some(&self.0.iter().rfind(|known| is_same(&known.build, build))?.revision)
+    }
+
     /// Adds a build that its run has not pulled before. Returns the contradiction, if it shows that a tag has moved.
     pub(crate) fn add(&mut self, pulled: PulledBuild) -> Option<MovedTag> {
         if self.0.len() >= MAX_BUILDS {

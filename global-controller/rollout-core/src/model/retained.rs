@@ -29,6 +29,9 @@ pub struct RetainedState {
     pub kind: PayloadKind,
     /// The previous state.
     pub previous: PreviousState,
+    /// Whether the manifests are known to be installed in that state, so that restoring it does not uninstall them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_installed: bool,
     /// What the agent needs to verify the state. The inheriting rollout fills in its scopes.
     pub origin: PreviousStateOrigin,
 }

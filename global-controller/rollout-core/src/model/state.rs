@@ -470,9 +470,7 @@ impl RolloutState {
         let has_manifests = self.run().is_some_and(|run| run.payload.manifests().is_some());
         let has_failed = record.content.revision().is_some_and(|one| self.header.revisions.is_quarantined(one));
         let point = record.restore_point.as_ref();
-        has_manifests
-            && !has_failed
-            && point.is_some_and(|point| !point.was_installed && point.state.revision.is_none())
+        has_manifests && !has_failed && point.is_some_and(|point| !point.is_installed())
     }
 
     /// Returns whether a member's `MemberCluster` must outlast its deletion, so that its agent can still be told to roll

@@ -110,6 +110,11 @@ pub(crate) fn objects_to_hand_over(
             objects.insert(target.clone());
         }
     }
+    // A deleted rollout has no spec that says what has moved, and takes no more claims for its fallback.
+    if let Some(payload) = payload.filter(|_| state.header.deleting) {
+        let is_held = |target: &Target| inputs.claims.holds_all(&state.header.uid, name, std::slice::from_ref(target));
+        objects.extend(payload.objects().iter().map(Target::of_object).filter(|target| !is_held(target)));
+    }
     objects
 }
 

@@ -547,7 +547,7 @@ impl Agent {
             observed_generation: 7,
             images: images.clone().into(),
             rewritten: Images::new(),
-            builds: self.pulled.iter().filter(|_| spec.intent == Intent::Apply).cloned().collect(),
+            builds: self.pulled.iter().filter(|_| spec.intent == Intent::Apply && !spec.accepted).cloned().collect(),
             desired: self.reported_pods(),
             updated: self.reported_pods(),
             ready: self.reported_pods(),

@@ -39,6 +39,7 @@ fn spec(uid: &str) -> RolloutAssignmentSpec {
         previous: None,
         inherited: None,
         accepted: false,
+        returning: false,
         rejected_builds: crds::ImageBuilds::default(),
         retain_snapshot: false,
         pod_limit: None,

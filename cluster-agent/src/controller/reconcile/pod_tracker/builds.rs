@@ -105,7 +105,9 @@ pub(super) async fn verify(
     footprint: &Footprint,
     assessment: &mut Assessment,
 ) -> Result<bool, Error> {
-    let recorded = &assessment.records_mut(assignment).builds;
+    // What a member ran before it catches up is no build of the accepted revision.
+    let is_return = assignment.spec.returning || assignment.effective_intent() == Intent::Rollback;
+    let recorded: &[ContainerBuild] = if is_return { &assessment.records_mut(assignment).builds } else { &[] };
     let mut findings = Findings { verdicts: vec![Verdict::Restored; recorded.len()], ..Findings::default() };
     for set in read_pod_sets(client, footprint).await?.iter().filter(|set| check.covers(recorded, set)) {
         let pods = list_pods(client, set).await?;
@@ -117,13 +119,14 @@ pub(super) async fn verify(
         for (rejected, pod) in check.find_rejected(recorded, set, &pods) {
             let is_recorded = recorded.iter().any(|one| one.is_of_container(&rejected) && builds::applies_to(one, set));
             if !is_recorded && !set.is_rolling && !set.is_status_stale {
-                let remedy = "point the tag to the accepted build again and restart the pods, or release a fix";
+                let remedy =
+                    "it is not accepted, so point the tag to the accepted build and restart the pods, or release a fix";
                 findings.unrecorded.push(describe_moved_tag(&rejected, &pod, remedy));
             }
             findings.rejected.push(rejected);
         }
     }
-    if assignment.spec.intent == Intent::Rollback
+    if !assignment.is_self_reverted()
         && let Some(observed) = &mut assessment.workload
     {
         observed.builds = ImageBuild::collect(findings.rejected.clone());
@@ -198,7 +201,7 @@ fn describe_problem(build: &ContainerBuild, verdict: &Verdict) -> Option<String>
 fn describe_moved_tag(build: &ImageBuild, pod: &str, remedy: &str) -> String {
     let ImageBuild { workload, container, image, .. } = build;
     format!(
-        "{workload}: tag {image} has moved, and container '{container}' of pod '{pod}' runs another build than before; {remedy}"
+        "{workload}: tag {image} has moved, and container '{container}' of pod '{pod}' runs another build; {remedy}"
     )
 }
 

@@ -21,6 +21,8 @@ use crate::target::rejected_revision;
 pub(super) enum Regression {
     /// The member runs this rejected revision.
     Returned(Revision),
+    /// The member is being updated to the accepted revision, and has pulled a build of this rejected one.
+    Pulled(Revision),
     /// The member cannot roll back from this revision, because it was restored to a time before its previous state.
     Rewound(Revision),
     /// The member has lost the accepted revision, and its assignment will not bring that back.
@@ -48,6 +50,11 @@ pub(super) fn find_regression(
             let is_final = state.accepted_revision().is_none_or(|one| record.content.revision() == Some(one));
             let is_new = is_unwanted(&assignment.revision, state) && rejected_revision(name, state, inputs).is_none();
             (is_final && is_new).then(|| Regression::Returned(assignment.revision.clone()))
+        }
+        (MemberPhase::Applying { .. }, _) if assignment.accepted && assignment.intent == Intent::Apply => {
+            let revision = state.header.pulled_builds.revision_of(report.workload.as_ref()?.builds.first()?)?;
+            let is_new = is_unwanted(revision, state) && rejected_revision(name, state, inputs).is_none();
+            is_new.then(|| Regression::Pulled(revision.clone()))
         }
         (MemberPhase::Observing, ReportOutcome::Observed) => find_returned().map(Regression::Returned),
         (MemberPhase::Unhealthy { .. }, outcome @ (ReportOutcome::Drifted | ReportOutcome::PreviousChanged)) => {
@@ -141,7 +148,16 @@ pub(super) fn record_regression(draft: &mut Draft<'_>, name: &MemberName, regres
                 revision.short()
             );
             draft.emit_event(EventKind::Warning, "RejectedRevisionReturned", &message);
-            reopen_rollback(draft, name, &revision);
+            reopen_rollback(draft, name, &revision, None);
+        }
+        Regression::Pulled(revision) => {
+            let message = format!(
+                "Cluster {name} has pulled a build of rejected revision {}, because a tag of the accepted revision has moved.",
+                revision.short()
+            );
+            draft.emit_event(EventKind::Warning, "RejectedRevisionReturned", &message);
+            let accepted = draft.inputs.assignments.get(name).map(|assignment| assignment.revision.clone());
+            reopen_rollback(draft, name, &revision, accepted);
         }
         Regression::Rewound(revision) => {
             if let Some(record) = draft.record_mut(name) {
@@ -153,15 +169,19 @@ pub(super) fn record_regression(draft: &mut Draft<'_>, name: &MemberName, regres
                 revision.short()
             );
             draft.emit_event(EventKind::Warning, "PreviousChanged", &message);
-            reopen_rollback(draft, name, &revision);
+            reopen_rollback(draft, name, &revision, None);
         }
     }
 }
 
 /// Records that a member may have a revision again, which keeps the rollback of that revision from being complete.
-fn reopen_rollback(draft: &mut Draft<'_>, name: &MemberName, revision: &Revision) {
+/// `next` is the revision that is already replacing it.
+fn reopen_rollback(draft: &mut Draft<'_>, name: &MemberName, revision: &Revision, next: Option<Revision>) {
     let Some(record) = draft.record_mut(name) else { return };
-    record.content = ClusterContent::unconfirmed(Some(revision.clone()));
+    record.content = match next {
+        Some(to) => ClusterContent::Changing { from: Some(revision.clone()), to },
+        None => ClusterContent::unconfirmed(Some(revision.clone())),
+    };
     if !draft.state.revision_phase(revision).is_unaccepted() && draft.state.accepted_revision() != Some(revision) {
         draft.state.record_event(revision, RevisionEvent::Assigned);
     }

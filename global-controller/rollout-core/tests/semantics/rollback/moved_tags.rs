@@ -62,17 +62,14 @@ fn rule_30_digest_that_other_clusters_may_not_report_holds_nothing() {
 }
 
 #[test]
-fn rule_30_retry_and_catch_up_may_pull_another_build() {
+fn rule_30_retry_may_pull_another_build() {
     let mut sim = fleet("a a a");
     sim.settle();
     sim.apply_action(Abort, "v2");
     push(&mut sim, "b b b");
     sim.apply_action(Retry, "v2");
     sim.run_to_completion();
-    sim.add_member("m04", "prod");
-    push(&mut sim, "b b b c");
-    sim.run_to_completion();
-    sim.assert_fleet("done", "v2 v2 v2 v2");
+    sim.assert_fleet("done", "v2 v2 v2");
 }
 
 #[test]

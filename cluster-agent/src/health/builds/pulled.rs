@@ -2,10 +2,10 @@
 
 use crds::{ContainerBuild, ImageBuild, WorkloadBaseline};
 
-use super::builds::list_started;
-use super::footprint::PodSet;
-use super::pods::PodFacts;
-use super::running_build::without_digest;
+use super::list_started;
+use crate::health::footprint::PodSet;
+use crate::health::pods::PodFacts;
+use crate::health::running_build::without_digest;
 
 /// What is known about a workload from before its update.
 #[derive(Clone, Copy)]
