@@ -333,7 +333,8 @@ impl ManifestDiff<'_> {
             0 if self.state.snapshot(&self.desired.hash).is_some() => {
                 "no objects existed before the rollout".to_owned()
             }
-            0 => "nothing to roll back".to_owned(),
+            0 if self.desired.is_rollback => "nothing to roll back".to_owned(),
+            0 => "the revision has no objects".to_owned(),
             all if all > unchecked => format!("{ready} of {} objects ready", all - unchecked),
             _ => String::new(),
         }];

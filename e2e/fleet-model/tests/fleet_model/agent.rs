@@ -33,7 +33,7 @@ use tokio::sync::watch;
 use crate::cluster::api_server::Request;
 use crate::cluster::{Cluster, Key};
 
-const AGENT_NAMESPACE: &str = "rollout-system";
+pub const AGENT_NAMESPACE: &str = "rollout-system";
 /// The first delay before an unsettled assignment is reconciled again, in seconds. Unlike the real agent's, it grows.
 const FIRST_RETRY: i64 = 5;
 /// The longest such delay. After it, only a change starts another reconcile.
@@ -46,6 +46,8 @@ pub struct Agent {
     pub assignments: BTreeMap<String, LocalAssignment>,
     /// The highest fence of each rollout name.
     fences: BTreeMap<String, Fence>,
+    /// The serial number of the binding that all this belongs to.
+    pub binding: u32,
     /// Set by a negative control.
     pub repairs_undos: bool,
 }

@@ -83,6 +83,10 @@ impl Cluster {
         found.map(|(key, object)| (key.clone(), Arc::clone(object))).collect()
     }
 
+    pub fn clear_namespace(&mut self, namespace: &str) {
+        self.objects.retain(|key, _| key.split('/').nth(1) != Some(namespace));
+    }
+
     /// Replaces the content with that of a backup. As etcd's `--bump-revision` ensures, no version is used twice.
     pub fn restore(&mut self, backup: &Self) {
         *self = Self { now: self.now, version: self.version, exchanges: self.exchanges.take(), ..backup.clone() };

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::agent::Agent;
+use crate::agent::{AGENT_NAMESPACE, Agent};
 use crate::cluster::Cluster;
 use crate::cluster::api_server::{APPLY_PATCH, JSON_PATCH, Request};
 
@@ -20,6 +20,8 @@ pub struct Member {
     pub cluster: Cluster,
     pub agent: Agent,
     pub registration: Registration,
+    /// The serial number of the binding, which each enrollment raises.
+    pub binding: u32,
     pub is_selected: bool,
     pub is_connected: bool,
     pub backup: Option<Box<(Cluster, Agent)>>,
@@ -32,9 +34,19 @@ impl Member {
             cluster: Cluster::default(),
             agent: Agent::default(),
             registration: Registration::Registered,
+            binding: 0,
             is_selected: true,
             is_connected: true,
             backup: None,
+        }
+    }
+
+    /// Deletes what the agent has stored for an earlier binding (rule 53).
+    pub fn admit_agent(&mut self) {
+        if self.agent.binding != self.binding {
+            self.agent = Agent::default();
+            self.agent.binding = self.binding;
+            self.cluster.clear_namespace(AGENT_NAMESPACE);
         }
     }
 

@@ -134,6 +134,10 @@ struct MemberRecord {
     was_undone: bool,
     /// The builds that were left here on purpose, or while the hub had no say.
     abandoned: BTreeSet<Build>,
+    /// When the member was last restored from a backup.
+    restored_at: Option<i64>,
+    /// Whether the rollout was deleted without the member, so that its quarantine need not cover it.
+    is_stranger: bool,
     /// Whether a pod canary may have been left here in the same way.
     may_be_frozen: bool,
 }
@@ -210,7 +214,10 @@ impl Oracle {
             ActionKind::Resume => record.is_confirmed = true,
             ActionKind::Retry => {
                 record.quarantined.clear();
-                self.members.iter_mut().for_each(|member| member.failed.clear());
+                for member in &mut self.members {
+                    member.failed.clear();
+                    member.failing = None;
+                }
             }
             _ => record.stopped_at = Some(now),
         }
@@ -223,12 +230,23 @@ impl Oracle {
         self.rollouts.entry(MAIN).or_default().stopped_at = Some(world.hub.now);
         self.is_disturbed = true;
         self.forget_undos();
+        for (index, member) in world.members.iter().enumerate() {
+            self.members[index].is_stranger |= !member.is_planned();
+            self.record_release(world, index);
+        }
         for (member, record) in world.members.iter().zip(&mut self.members).filter(|_| is_orphaned) {
             let assigned = member.agent.assignments.get(MAIN).map(|local| world.payload(&local.object.spec.revision));
             record
                 .abandoned
                 .extend(assigned.and_then(|payload| Some(world.registry.pull(&payload.app.as_ref()?.image()))));
             record.abandon(member);
+        }
+    }
+
+    /// Records that the rollout lets go of a member. The hub cannot know yet what one runs that was restored just now.
+    pub fn record_release(&mut self, world: World<'_>, index: usize) {
+        if self.members[index].restored_at == Some(world.hub.now) {
+            self.members[index].abandon(&world.members[index]);
         }
     }
 
@@ -245,7 +263,9 @@ impl Oracle {
         record.established.clear();
         record.failing = None;
         record.undone = None;
-        let is_assigned = world.hub.find(MAIN).is_some_and(|rollout| rollout.assignments.get(member.name).is_some());
+        record.restored_at = Some(world.hub.now);
+        let main = world.hub.find(MAIN).filter(|rollout| !rollout.is_deleted);
+        let is_assigned = main.is_some_and(|rollout| rollout.assignments.get(member.name).is_some());
         if !is_assigned || !member.is_planned() {
             record.abandon(member);
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crds::ActionKind::{Abort, Resume, Rollback};
 use crds::Reason;
 
-use crate::cluster::registry::Quality::{Broken, Good};
+use crate::cluster::registry::Quality::{Broken, BrokenOnSecond, Good};
 use crate::fleet::Fleet;
 use crate::hub::MAIN;
 use crate::payload::Extra::{Admin, Api, Worker};
@@ -179,4 +179,15 @@ fn rule_51_deleted_rollout_rolls_back_to_an_inherited_installation() {
 fn rule_22_forced_fix_reaches_a_member_that_was_undone_and_released() {
     let setup = Setup { content: Content::App, ..TWO_ROLLOUTS };
     assert_passes(setup, &[Release(Good), Wait(130), Undo(0), Deselect(0), Fix]);
+}
+
+#[test]
+fn rule_33_member_that_fails_while_it_is_deselected_stays_excluded() {
+    let setup = Setup { strategy: Strategy { has_pod_canary: false, max_failures: 1 }, ..TWO_ROLLOUTS };
+    assert_passes(setup, &[Release(BrokenOnSecond), Wait(130), Deselect(1), Wait(130), Return(1)]);
+}
+
+#[test]
+fn rule_20_move_that_only_its_recipient_reverts_needs_a_confirmation() {
+    assert_passes(WITH_POD_CANARY, &[Move(Worker), Wait(130), Move(Api), Wait(50), Revert]);
 }

@@ -159,7 +159,9 @@ impl Fleet {
         let member = &mut self.members[index];
         match (event, member.registration) {
             (Event::Return(_), Registration::Registered | Registration::Deleted) => {
+                member.binding += u32::from(member.registration == Registration::Deleted);
                 member.registration = Registration::Registered;
+                member.admit_agent();
                 member.is_selected = true;
                 member.is_connected = true;
             }
@@ -175,11 +177,12 @@ impl Fleet {
     }
 
     fn delete_member(&mut self, index: usize) {
-        let member = &mut self.members[index];
-        if member.registration != Registration::Registered {
+        if self.members[index].registration != Registration::Registered {
             return;
         }
         self.oracle.record_absence(index, false);
+        self.with_oracle(|oracle, world| oracle.record_release(world, index));
+        let member = &mut self.members[index];
         if self.hub.rollouts.iter().any(|rollout| rollout.state.needs_agent(&member.name.into())) {
             member.registration = Registration::Leaving(self.hub.now + MEMBER_FINALIZER_SECONDS);
             self.hub.mark_leaving(member.name);
@@ -196,6 +199,7 @@ impl Fleet {
         member.cluster.restore(&backup.0);
         member.agent = backup.1;
         member.agent.restart();
+        member.admit_agent();
         self.with_oracle(|oracle, world| oracle.record_restore(world, index));
 
         self.resend_reports(index);

@@ -84,6 +84,7 @@ fn continue_from(base: &Run, run: &mut Run) {
     run.prerequisites.clone_from(&base.prerequisites);
     run.rollback_check = base.rollback_check.clone();
     run.removal = base.removal.clone();
+    run.moving_objects = base.moving_objects;
     run.retry_requested_at = base.retry_requested_at;
     run.first_failure.clone_from(&base.first_failure);
     run.gating.passed_at = base.gating.passed_at;

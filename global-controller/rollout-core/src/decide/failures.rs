@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crds::Revision;
+use crds::{ReportOutcome, Revision};
 
 use super::draft::Draft;
 use crate::common::{MemberName, RunId};
 use crate::model::failed_clusters::FailedCluster;
 use crate::model::{Inputs, Run};
+use crate::progress::reports::current_report;
 
 /// Records that the revision of a run has failed on a member.
 pub(super) fn remember_failure(draft: &mut Draft<'_>, id: RunId, name: &MemberName) {
@@ -32,7 +33,13 @@ pub(super) fn remember_before_release(draft: &mut Draft<'_>, name: &MemberName) 
     let Some(record) = draft.state.members.get(name) else { return };
     // If a further stage of the accepted v2 fails its gate, its members roll back without a failure of their own.
     let has_failed_stage = |run: &Run| run.is_rolled_back() && run.phase_of(record).is_rollback_assigned();
-    let failed = draft.state.live_runs().filter(|run| run.has_given_up_on(record) || has_failed_stage(run));
+    // No run judges a deselected member, but its agent still enforces the deadline.
+    let has_reverted = |run: &Run| {
+        current_report(run, name, record.phase, draft.inputs)
+            .is_some_and(|(_, report)| matches!(report.outcome, ReportOutcome::Reverted | ReportOutcome::HookFailed))
+    };
+    let has_failed = |run: &&Run| run.has_given_up_on(record) || has_failed_stage(run) || has_reverted(run);
+    let failed = draft.state.live_runs().filter(has_failed);
     for id in failed.map(|run| run.id).collect::<Vec<_>>() {
         remember_failure(draft, id, name);
     }

@@ -12,7 +12,7 @@ use crate::model::{
     ClusterContent, EventKind, Inputs, MemberPhase, MemberRecord, Rollout, RolloutState, Run, RunPhase, UpdateStatus,
 };
 use crate::planning::dependencies::run_prerequisites;
-use crate::planning::removal::assess_removal;
+use crate::planning::removal::{assess_removal, count_moving_objects};
 use crate::planning::selection::select_members_for;
 use crate::planning::stages::{admit, count_members};
 use crate::planning::strategy::{coverage_after, protect_stages};
@@ -69,9 +69,10 @@ pub(super) fn sync_removals(draft: &mut Draft<'_>) {
         let Draft { state, inputs, .. } = &*draft;
         let Some(run) = state.find_run(id) else { continue };
         let removal = assess_removal(run, &state.plan, state, inputs);
-        if removal != run.removal {
-            draft.update_run(id, |run, _| run.removal = removal);
-            draft.needs_replan = true;
+        let moving_objects = count_moving_objects(inputs);
+        if removal != run.removal || moving_objects != run.moving_objects {
+            draft.needs_replan |= removal != run.removal;
+            draft.update_run(id, |run, _| (run.removal, run.moving_objects) = (removal, moving_objects));
         }
     }
 }

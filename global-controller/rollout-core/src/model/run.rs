@@ -87,6 +87,9 @@ pub struct Run {
     /// What the run deletes, and whether a user has confirmed that (rule 20).
     #[serde(default, skip_serializing_if = "crate::common::is_default")]
     pub removal: Removal,
+    /// The number of dropped objects that other rollouts wanted when `removal` was assessed.
+    #[serde(default, skip_serializing_if = "crate::common::is_default")]
+    pub moving_objects: usize,
     /// A description of the first member failure in the stage with the worst failures, quoting its agent. May be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub first_failure: String,
@@ -417,6 +420,7 @@ impl Run {
             rollback_check: RollbackCheck::Pending,
             moved_tag: None,
             removal: Removal::None,
+            moving_objects: 0,
             first_failure: String::new(),
             failure: None,
             acceptance: None,

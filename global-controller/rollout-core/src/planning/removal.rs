@@ -17,9 +17,20 @@ pub(crate) fn prune_delay_end(run: &Run) -> Option<Timestamp> {
     is_delayed.then(|| run.started_at + PRUNE_DELAY)
 }
 
-/// Returns what a run deletes on the members of `plan`. From its first update on, the answer no longer changes.
+/// Returns the number of dropped objects that other rollouts want. One that two of them want counts twice.
+pub(crate) fn count_moving_objects(inputs: &Inputs) -> usize {
+    inputs.claims.recipients.iter().map(|recipient| recipient.objects.len()).sum()
+}
+
+/// Returns what a run deletes on the members of `plan`.
+///
+/// From its first update on, only the other rollouts can change the answer. If a move is reverted in the receiving rollout
+/// alone, the remaining members would delete the object.
 pub(crate) fn assess_removal(run: &Run, plan: &[MemberName], state: &RolloutState, inputs: &Inputs) -> Removal {
-    if !run.is_candidate() || run.has_assigned() || run.removal == Removal::Confirmed {
+    let is_settled = run.has_assigned()
+        && (run.moving_objects == count_moving_objects(inputs)
+            || plan.iter().all(|name| state.phase_in(run, name).is_assigned()));
+    if !run.is_candidate() || is_settled || run.removal == Removal::Confirmed {
         return run.removal.clone();
     }
     let earlier = list_earlier_runs(run, state);

@@ -154,6 +154,7 @@ impl SavedRun {
             previous_namespaces: _,
             rollback_check: _,
             moved_tag: _,
+            moving_objects: _,
             gating: _,
             first_failure: _,
             retry_requested_at: _,

@@ -57,9 +57,7 @@ impl Oracle {
             })?;
             // A hook that has missed its deadline stays for its logs.
             let was_aborted = |pod: &Pod| {
-                self.rollouts[MAIN]
-                    .aborted_at
-                    .is_some_and(|at| (pod.started_at..pod.started_at + DEADLINE).contains(&at))
+                self.rollouts[MAIN].aborted_at >= Some(pod.started_at) && world.hub.now < pod.started_at + DEADLINE
             };
             let runs_hook = member.cluster.pods.iter().any(|pod| pod.is_running_hook() && was_aborted(pod));
             require(!runs_hook || self.is_disturbed, Fault::HookNotStopped, || {
