@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+b5c4d2a4
+    rollout.example.com/release: 0.1.0+b253a0c5
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -534,8 +534,8 @@ spec:
                 type: object
               rejectedBuilds:
                 description: |-
-                  The builds that unaccepted revisions have introduced. Set for Rollback, and if the cluster returns to the accepted
-                  revision. A pod that runs one of them shows that its tag has moved. At most 3 KiB.
+                  The builds that unaccepted revisions have introduced. Set for Rollback, and for the accepted revision.
+                  A pod that runs one of them shows that its tag has moved. At most 3 KiB.
                 items:
                   description: The build that one container of a workload runs.
                   properties:
@@ -572,6 +572,11 @@ spec:
                 description: |-
                   Whether the agent retains its snapshot of the previous state for a rollout that replaces this one. Used only with
                   Withdraw. Defaults to false.
+                type: boolean
+              returning:
+                description: |-
+                  Whether the cluster returns to the accepted revision, because it has run it before or may have a rejected one. Only
+                  then may an update restore a build that the cluster has run. Defaults to false.
                 type: boolean
               revision:
                 description: The hash of the payload.
@@ -931,8 +936,8 @@ spec:
                     type: integer
                   builds:
                     description: |-
-                      With Observe, the builds that the pods run. With Apply, those that the update has pulled. With
-                      Rollback, those of rejectedBuilds that a restored workload runs. At most 3 KiB.
+                      With Observe, the builds that the pods run. With Rollback or an accepted revision, those of rejectedBuilds
+                      that they run. With any other Apply, those that the update has pulled. At most 3 KiB.
                     items:
                       description: The build that one container of a workload runs.
                       properties:

@@ -9,6 +9,7 @@ mod status;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cluster_agent::cluster::assignment::Assignment;
 use crds::{ActionKind, Intent, Revision, RolloutAssignmentSpec};
 use serde_json::Value;
 
@@ -250,6 +251,13 @@ impl Oracle {
         }
     }
 
+    /// Records that a member is gone at once, because it has only accepted builds. No later rollback reaches it.
+    pub fn record_removal(&mut self, world: World<'_>, index: usize) {
+        let accepted = self.rollouts[MAIN].accepted.iter().flat_map(|one| &one.builds);
+        let running = accepted.filter(|build| app_pods(&world.members[index]).any(|pod| pod.build == **build));
+        self.members[index].abandoned.extend(running);
+    }
+
     /// Records that a member is unreachable, or no longer the hub's to manage.
     pub fn record_absence(&mut self, member: usize, is_managed: bool) {
         self.is_disturbed = true;
@@ -287,7 +295,9 @@ impl Oracle {
             && app_pods(member).any(|pod| pod.build == current)
             && earlier.next().is_some_and(|accepted| accepted.builds.contains(&previous));
         if is_undo {
+            // A revision that waits for its hook has yet to change the pods, and replaces whatever it finds.
             let is_managed = member.is_planned()
+                && Assignment::from_object(&local.object).applied_hash().is_some()
                 && world
                     .hub
                     .find(MAIN)

@@ -12,8 +12,8 @@ use crate::payload::Extra::{Admin, Api, Worker};
 use crate::payload::Strategy;
 use crate::runner::Runner;
 use crate::scenario::Event::{
-    Act, Add, BackUp, BreakOldBuilds, Create, Delete, DeleteMember, Deselect, Evict, Finish, Fix, Move, Release,
-    RenameDeployment, RenameService, Restore, Return, Revert, Rounds, SetTier, Share, Undo, Wait,
+    Act, Add, BackUp, BreakOldBuilds, Create, Delete, DeleteMember, Deselect, Evict, Finish, Fix, Move, Orphan,
+    Release, RenameDeployment, RenameService, Restore, Retire, Return, Revert, Rounds, SetTier, Share, Undo, Wait,
 };
 use crate::scenario::{Content, Event, Scenario, Setup};
 
@@ -190,4 +190,22 @@ fn rule_33_member_that_fails_while_it_is_deselected_stays_excluded() {
 #[test]
 fn rule_20_move_that_only_its_recipient_reverts_needs_a_confirmation() {
     assert_passes(WITH_POD_CANARY, &[Move(Worker), Wait(130), Move(Api), Wait(50), Revert]);
+}
+
+#[test]
+fn rule_20_retiring_what_a_rejected_first_revision_has_adopted_needs_a_confirmation() {
+    assert_passes(TWO_ROLLOUTS, &[Release(Broken), Orphan, Create, Finish, Retire]);
+}
+
+#[test]
+fn rule_33_backup_does_not_repeat_a_superseded_update_that_has_failed() {
+    let strategy = Strategy { has_pod_canary: true, max_failures: 1 };
+    let events = [Release(BrokenOnSecond), BackUp(1), Wait(210), Release(Good), Wait(30), Rounds(2), Restore(1)];
+    assert_passes(Setup { content: Content::Image, runs_latest: false, strategy }, &events);
+}
+
+#[test]
+fn rule_30_backup_from_before_a_pin_is_pinned_again() {
+    let events = [Release(Good), Wait(30), Act(Rollback), Rounds(2), BackUp(0), Finish, Restore(0)];
+    assert_passes(Setup { content: Content::Image, ..ON_LATEST }, &events);
 }

@@ -20,7 +20,7 @@ pub enum Sabotage {
     SelectEarly,
     /// The kubelet reports no digests.
     HideDigests,
-    /// The agent does not say which revision it finds.
+    /// The agent does not say which revision and builds it finds.
     HideRevision,
     /// The hub forgets the members on which a revision has failed.
     ForgetFailures,
@@ -42,6 +42,7 @@ impl Sabotage {
     pub fn edit_report(self, status: &mut RolloutAssignmentStatus) {
         if let Some(observed) = status.workload.as_mut().filter(|_| self == Self::HideRevision) {
             observed.recognized_revision = None;
+            observed.builds.clear();
         }
     }
 

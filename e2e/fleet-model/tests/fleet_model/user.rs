@@ -187,6 +187,7 @@ impl Fleet {
             member.registration = Registration::Leaving(self.hub.now + MEMBER_FINALIZER_SECONDS);
             self.hub.mark_leaving(member.name);
         } else {
+            self.with_oracle(|oracle, world| oracle.record_removal(world, index));
             self.remove_member(index);
         }
     }
@@ -216,6 +217,19 @@ impl Fleet {
         self.check_changes(index, None)
     }
 
+    /// Sets `forceConflicts`, as the status asks, if a forgotten member has fields of kubectl or of another rollout.
+    fn force_conflicts(&mut self) {
+        let was_enrolled_again = self.members.iter().any(|member| member.binding > 0);
+        for (name, file) in ROLLOUTS.into_iter().zip(&self.files) {
+            let waiting = self.hub.find(name).and_then(|rollout| self.hub.summarize(rollout).status.waiting_on);
+            let asks = waiting.is_some_and(|waiting| waiting.reason == Reason::Rejected);
+            if asks && ((self.has_undo && self.has_release) || was_enrolled_again) {
+                self.hub.forces_conflicts = true;
+                self.hub.apply(name, file, self.setup.strategy);
+            }
+        }
+    }
+
     fn fix(&mut self, process: &mut AgentProcess) -> Verdict {
         self.commit(|fleet| {
             let [main, second] = &mut fleet.files;
@@ -237,11 +251,7 @@ impl Fleet {
             if self.with_oracle(|_, world| check_converged(world)).is_ok() {
                 break;
             }
-            let waiting = self.hub.find(MAIN).and_then(|rollout| self.hub.summarize(rollout).status.waiting_on);
-            if self.has_undo && self.has_release && waiting.is_some_and(|waiting| waiting.reason == Reason::Rejected) {
-                self.hub.forces_conflicts = true;
-                self.hub.apply(MAIN, &self.files[0], self.setup.strategy);
-            }
+            self.force_conflicts();
             self.act(MAIN, ActionKind::Resume);
             // Only the main rollout has a new revision.
             _ = self.act(SECOND, ActionKind::Resume) || self.act(SECOND, ActionKind::Retry);

@@ -13,7 +13,7 @@ pub enum Removal {
     Partial,
     /// All workloads, or all objects. No member is updated until a user confirms that.
     Unconfirmed {
-        /// The first objects, such as "Deployment shop/web", starting with the workloads. Empty after a store loss.
+        /// The first objects, such as "Deployment shop/web", starting with the workloads. Empty if they are unknown.
         objects: Vec<String>,
         /// The number of objects.
         total: usize,

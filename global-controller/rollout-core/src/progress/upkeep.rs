@@ -35,7 +35,10 @@ pub(super) fn assess_upkeep(member: &Member<'_>, target: MemberTarget<'_>) -> Op
         // If v2 is rejected and the member does not roll back, its agent must still stop applying v2.
         let is_rejected =
             record.content.revision().is_some_and(|revision| state.revision_phase(revision).is_rejected());
-        if is_rejected || state.live_runs().any(|run| needs_recall(run, name, record, inputs)) {
+        // If v2 has failed here after v3 superseded it, only the agent knows. It would forget that in a restore from a backup.
+        let has_failed_late = inputs.report(name).is_some_and(|(_, report)| report.outcome == ReportOutcome::Reverted)
+            && state.live_runs().all(|run| run.id != record.run);
+        if is_rejected || has_failed_late || state.live_runs().any(|run| needs_recall(run, name, record, inputs)) {
             return Some(Upkeep::Recall);
         }
     }

@@ -68,13 +68,17 @@ pub(super) async fn update_records(
 ///
 /// Once their builds are confirmed, a tag may move to any build but a rejected one.
 pub(super) fn find_check<'a>(assignment: &'a Assignment, assessment: &Assessment) -> Option<Check<'a>> {
-    use ReportOutcome::{Healthy, Progressing, Reverted, UpdateBlocked};
+    use ReportOutcome::{Drifted, Healthy, Progressing, Reverted, UpdateBlocked};
     let spec = &assignment.spec;
     let observed = assessment.workload.as_ref()?;
     // The footprint was read before this reconcile restored the workloads, none of which is healthy yet.
     let is_outdated = assignment.applied_hash() != assessment.applied_hash.as_deref() && !observed.healthy;
-    let is_applied = matches!(assessment.outcome, Progressing | UpdateBlocked | Healthy | Reverted)
-        && assessment.applied_hash.is_some();
+    let is_applied = match assessment.outcome {
+        Progressing | UpdateBlocked | Healthy | Reverted => assessment.applied_hash.is_some(),
+        // A backup may lack the pin that the hub has seen.
+        Drifted => true,
+        _ => false,
+    };
     let is_rollback = assignment.effective_intent() == Intent::Rollback;
     let may_pin = spec.on_drift == OnDrift::Repair;
     let records = assessment.workload_records.as_ref().or(assignment.workload_records());

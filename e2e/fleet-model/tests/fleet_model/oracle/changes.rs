@@ -31,6 +31,9 @@ impl Oracle {
             }
             (Change::Deleted(key), Some(actor)) if !key.starts_with("jobs/") => {
                 self.check_handover(world, member, actor, key)?;
+                if key.starts_with("deployments/shop/web") {
+                    self.end_update(world, member);
+                }
                 if self.members[member].established.remove(key) {
                     return self.check_deletion(world, member, actor, key);
                 }
@@ -91,23 +94,29 @@ impl Oracle {
         })
     }
 
+    /// Records that a build which cannot start is being replaced. It has failed if it has had its deadline.
+    fn end_update(&mut self, world: World<'_>, index: usize) {
+        let record = &mut self.members[index];
+        if let Some((failed, since)) = record.failing.take()
+            && since + DEADLINE <= world.hub.now
+            && world.members[index].is_online()
+        {
+            record.failed.insert(failed);
+        }
+    }
+
     fn check_image(&mut self, world: World<'_>, index: usize, actor: Actor<'_>, image: &str) -> Verdict {
         let build = world.registry.pull(image);
         if build == 0 {
             return Ok(());
         }
         let member = &world.members[index];
-        let record = &mut self.members[index];
         let revision = &actor.assignment.revision;
-        require(record.undone != Some(build), Fault::UndoReverted, || {
+        require(self.members[index].undone != Some(build), Fault::UndoReverted, || {
             format!("the agent of {} set {image} again after a person had undone it", member.name)
         })?;
-        if let Some((failed, since)) = record.failing.take()
-            && since + DEADLINE <= world.hub.now
-            && member.is_online()
-        {
-            record.failed.insert(failed);
-        }
+        self.end_update(world, index);
+        let record = &mut self.members[index];
         let is_update = actor.assignment.intent == Intent::Apply
             && world.payload(revision).app.as_ref().is_some_and(|app| app.image() == image);
         if !is_update {

@@ -39,22 +39,23 @@ pub(super) fn find_regression(
     let (assignment, report) = inputs.report(name)?;
     let is_rollback = assignment.intent == Intent::Rollback && record.phase.is_rollback_assigned();
     let find_returned = || find_returned(name, record, report.workload.as_ref()?, state, inputs);
+    let is_news = |revision| is_unwanted(revision, state) && rejected_revision(name, state, inputs).is_none();
     match (record.phase, report.outcome) {
-        (MemberPhase::RolledBack { .. }, _) if report.is_drifted() => find_returned().map(Regression::Returned),
         // For an inherited state, this outcome means that someone has changed the workload (rule 51).
         (_, ReportOutcome::PreviousChanged) if is_rollback && assignment.inherited.is_none() => {
             Some(Regression::Rewound(assignment.revision.clone()))
         }
-        (MemberPhase::RolledBack { .. }, _) if is_rollback && !report.workload.as_ref()?.builds.is_empty() => {
+        (MemberPhase::RolledBack { .. }, _) => {
+            let drifted = if report.is_drifted() { find_returned() } else { None };
+            let has_rejected_build = is_rollback && !report.workload.as_ref()?.builds.is_empty();
             // A member that never had the accepted revision gets it next.
             let is_final = state.accepted_revision().is_none_or(|one| record.content.revision() == Some(one));
-            let is_new = is_unwanted(&assignment.revision, state) && rejected_revision(name, state, inputs).is_none();
-            (is_final && is_new).then(|| Regression::Returned(assignment.revision.clone()))
+            let is_pulled = has_rejected_build && is_final && is_news(&assignment.revision);
+            drifted.or_else(|| is_pulled.then(|| assignment.revision.clone())).map(Regression::Returned)
         }
         (MemberPhase::Applying { .. }, _) if assignment.accepted && assignment.intent == Intent::Apply => {
             let revision = state.header.pulled_builds.revision_of(report.workload.as_ref()?.builds.first()?)?;
-            let is_new = is_unwanted(revision, state) && rejected_revision(name, state, inputs).is_none();
-            is_new.then(|| Regression::Pulled(revision.clone()))
+            is_news(revision).then(|| Regression::Pulled(revision.clone()))
         }
         (MemberPhase::Observing, ReportOutcome::Observed) => find_returned().map(Regression::Returned),
         (MemberPhase::Unhealthy { .. }, outcome @ (ReportOutcome::Drifted | ReportOutcome::PreviousChanged)) => {
