@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+b253a0c5
+    rollout.example.com/release: 0.1.0+f52bd0d8
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -472,7 +472,9 @@ spec:
                           description: Whether another cluster may report another digest for the same build.
                           type: boolean
                         changed:
-                          description: Whether the container is known to have run another build before the update.
+                          description: |-
+                            Whether the update has introduced the build. It has if the container ran another one before, unless the update
+                            changes only other images.
                           type: boolean
                         container:
                           default: ''
@@ -543,7 +545,9 @@ spec:
                       description: Whether another cluster may report another digest for the same build.
                       type: boolean
                     changed:
-                      description: Whether the container is known to have run another build before the update.
+                      description: |-
+                        Whether the update has introduced the build. It has if the container ran another one before, unless the update
+                        changes only other images.
                       type: boolean
                     container:
                       default: ''
@@ -945,7 +949,9 @@ spec:
                           description: Whether another cluster may report another digest for the same build.
                           type: boolean
                         changed:
-                          description: Whether the container is known to have run another build before the update.
+                          description: |-
+                            Whether the update has introduced the build. It has if the container ran another one before, unless the update
+                            changes only other images.
                           type: boolean
                         container:
                           default: ''

@@ -175,8 +175,11 @@ fn rule_30_confirmed_workload_may_run_any_build_but_a_rejected_one() {
 #[test]
 fn rule_30_observation_of_a_rejected_build_keeps_the_earlier_record() {
     let earlier = [record_app(&pods("aaa"))];
-    assert_eq!(record(&earlier, &[rejected('b')], &pod_set(&[]), &pods("bbb")), earlier);
-    assert_eq!(record(&[], &[rejected('b')], &pod_set(&[]), &pods("bbb")), []);
+    for earlier in [&earlier[..], &[]] {
+        let mut builds = record(earlier, &[rejected('b')], &pod_set(&[]), &pods("bbb"));
+        builds.retain(|build| build.container == "app");
+        assert_eq!(builds, earlier);
+    }
 }
 
 #[test]
@@ -185,7 +188,8 @@ fn rule_30_update_reports_the_builds_that_it_has_pulled() {
     let pulled = |image: &str, build, edit: fn(&mut RunningBuild)| {
         let mut pods = [pod(image, &format!("shop@{}", digest(build)))];
         edit(&mut pods[0].builds[1]);
-        let before = BeforeUpdate { builds: &old, baseline: &WorkloadBaseline::default(), until: 0 };
+        let before =
+            BeforeUpdate { builds: &old, baseline: &WorkloadBaseline::default(), until: 0, had_other_images: false };
         let found = pulled::list(before, &pod_set(&[("shop:v1", image)]), &pods);
         found.first().map(|build| (build.changed, build.ambiguous))
     };
@@ -196,4 +200,17 @@ fn rule_30_update_reports_the_builds_that_it_has_pulled() {
     assert_eq!(pulled("shop:v1", 'b', |_| ()), None, "a node's cache");
     assert_eq!(pulled("shop:v1", 'b', |build| build.pulls_always = true), Some((true, false)));
     assert_eq!(pulled("shop:v1", 'a', |build| build.pulls_always = true), Some((false, false)));
+}
+
+#[test]
+fn rule_30_update_is_not_blamed_for_a_sidecar_or_for_the_cache_of_a_node() {
+    let old = [ContainerBuild { replaced: true, ..record_app(&pods("aaa")) }];
+    assert!(pulled::changes_images(&old, &[pod_set(&[("shop:v1", "shop:v2")])]));
+    assert!(!pulled::changes_images(&old, &[pod_set(&[])]));
+    let before =
+        BeforeUpdate { builds: &old, baseline: &WorkloadBaseline::default(), until: 0, had_other_images: true };
+    let mut pods = pods("b");
+    assert!(pulled::list(BeforeUpdate { builds: &[], ..before }, &pod_set(&[]), &pods)[0].ambiguous);
+    pods[0].builds[1].pulls_always = true;
+    assert!(!pulled::list(before, &pod_set(&[]), &pods)[0].changed);
 }

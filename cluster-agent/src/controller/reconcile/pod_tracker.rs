@@ -422,12 +422,19 @@ impl TrackedRun {
         let mut pulled = Vec::new();
         let mut judges_old_pods = assignment.healthy_at().is_some();
         self.outage = None;
-        for set in read_pod_sets(&applier.client, footprint).await? {
+        let sets = read_pod_sets(&applier.client, footprint).await?;
+        let had_other_images = pulled::changes_images(assignment.builds(), &sets);
+        for set in sets {
             let (mut pods, ignored) = list_pods_and_ignored(&applier.client, &set).await?;
             self.templates.record_pods(&set, &pods);
             let before = set.find_baseline(assignment.baselines());
             if !assignment.spec.accepted {
-                let before = BeforeUpdate { builds: assignment.builds(), baseline: &before, until: self.started_at };
+                let before = BeforeUpdate {
+                    builds: assignment.builds(),
+                    baseline: &before,
+                    until: self.started_at,
+                    had_other_images,
+                };
                 pulled.extend(pulled::list(before, &set, &pods));
             }
             let restarts = baseline::excuse_restarts(&before, &mut pods, now).map(|text| format!("{set}: {text}"));

@@ -16,6 +16,20 @@ pub struct BeforeUpdate<'a> {
     pub baseline: &'a WorkloadBaseline,
     /// When the update started, in Unix seconds.
     pub until: i64,
+    /// Whether the update gives some container another image. See [`changes_images`].
+    pub had_other_images: bool,
+}
+
+/// Returns true if a container has another image than before. The update is then not about the images that it leaves
+/// alone, such as that of a sidecar whose tag someone else has moved.
+pub fn changes_images(recorded: &[ContainerBuild], sets: &[PodSet]) -> bool {
+    sets.iter().any(|set| {
+        let workload = set.key();
+        set.images.iter().any(|(container, image)| {
+            let old = recorded.iter().find(|build| build.workload == workload && build.container == *container);
+            old.is_some_and(|old| old.image != without_digest(image))
+        })
+    })
 }
 
 /// Returns the build of each container in the newest pod that the update has started.
@@ -40,13 +54,15 @@ pub fn list(before: BeforeUpdate<'_>, set: &PodSet, pods: &[PodFacts]) -> Vec<Im
         let has_old_build = old.is_some_and(|old| old.digests.contains(&running.digest));
         // A node that has the same layers under an older tag may report that tag's digest, and a mirror may have its own.
         let is_alias = (has_old_build && !has_old_image) || without_digest(&running.image) != without_digest(image);
+        // A first installation often has a common image, of which each node may have cached another build.
+        let may_be_cached = old.is_none() && !running.pulls_always;
         pulled.push(ImageBuild {
             workload: workload.clone(),
             container: container.clone(),
             image: image.clone(),
             digest: running.digest.clone(),
-            changed: old.is_some() && !has_old_build,
-            ambiguous: running.may_be_of_platform || is_alias || image.contains('@'),
+            changed: old.is_some() && !has_old_build && !(has_old_image && before.had_other_images),
+            ambiguous: running.may_be_of_platform || is_alias || may_be_cached || image.contains('@'),
         });
     }
     pulled

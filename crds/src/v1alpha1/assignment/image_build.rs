@@ -24,7 +24,8 @@ pub struct ImageBuild {
     /// The digest in the imageID of the pods.
     #[schemars(length(max = ImageBuild::MAX_LIST_BYTES))]
     pub digest: String,
-    /// Whether the container is known to have run another build before the update.
+    /// Whether the update has introduced the build. It has if the container ran another one before, unless the update
+    /// changes only other images.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub changed: bool,
     /// Whether another cluster may report another digest for the same build.

@@ -452,8 +452,10 @@ fn is_return(draft: &Draft<'_>, run: &Run, name: &MemberName, hash: &str) -> boo
 /// Returns [`RolloutAssignmentSpec::rejected_builds`].
 fn rejected_builds(state: &RolloutState, run: &Run, intent: Intent, previous: Option<&PreviousState>) -> ImageBuilds {
     match intent {
-        Intent::Rollback => state.rejected_builds(previous.and_then(|previous| previous.revision.as_ref())),
-        _ if run.is_accepted() => state.rejected_builds(Some(&run.revision)),
+        Intent::Rollback => {
+            state.rejected_builds(previous.and_then(|previous| previous.revision.as_ref()), Some(&run.revision))
+        }
+        _ if run.is_accepted() => state.rejected_builds(Some(&run.revision), None),
         _ => ImageBuilds::default(),
     }
 }

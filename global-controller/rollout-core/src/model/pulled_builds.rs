@@ -40,9 +40,13 @@ pub struct MovedTag {
 }
 
 impl PulledBuilds {
-    /// Returns whether a run is known to have pulled a build.
-    pub(crate) fn contains(&self, run: RunId, build: &ImageBuild) -> bool {
-        self.0.iter().any(|known| known.run == run && is_same(&known.build, build))
+    /// Returns whether a report of a build adds nothing to what is known of its run.
+    pub(crate) fn covers(&self, pulled: &PulledBuild) -> bool {
+        let new = &pulled.build;
+        let mut same = self.0.iter().filter(|known| known.run == pulled.run).map(|known| &known.build);
+        same.any(|old| {
+            is_same(old, new) && old.image == new.image && old.changed >= new.changed && old.ambiguous <= new.ambiguous
+        })
     }
 
     /// Returns the revision that last pulled a build.
@@ -50,7 +54,7 @@ impl PulledBuilds {
         Some(&self.0.iter().rfind(|known| is_same(&known.build, build))?.revision)
     }
 
-    /// Adds a build that its run has not pulled before. Returns the contradiction, if it shows that a tag has moved.
+    /// Adds a build that is not covered yet. Returns the contradiction, if it shows that a tag has moved.
     pub(crate) fn add(&mut self, pulled: PulledBuild) -> Option<MovedTag> {
         if self.0.len() >= MAX_BUILDS {
             // Only a later run may evict a build. Otherwise, two runs would evict each other's in every decision.
@@ -64,11 +68,13 @@ impl PulledBuilds {
 
     fn find_moved_tag(&self, pulled: &PulledBuild) -> Option<MovedTag> {
         let PulledBuild { run, member, build, .. } = pulled;
-        let mut of_image = self.0.iter().filter(|known| known.run == *run && known.build.image == build.image);
+        let is_comparable =
+            |known: &&PulledBuild| known.run == *run && known.build.image == build.image && !known.build.ambiguous;
+        let mut of_image = self.0.iter().filter(is_comparable);
         if build.ambiguous || of_image.clone().any(|known| known.build.digest == build.digest) {
             return None;
         }
-        let first = of_image.find(|known| !known.build.ambiguous)?;
+        let first = of_image.next()?;
         Some(MovedTag {
             image: build.image.clone(),
             first: (first.member.clone(), first.build.digest.clone()),
@@ -90,13 +96,20 @@ fn is_same(one: &ImageBuild, other: &ImageBuild) -> bool {
 impl RolloutState {
     /// Returns the builds that a member must not run once it has returned to `target`, the latest first.
     ///
-    /// These are the builds that have replaced those of the accepted revision, unless `target` has pulled them too.
-    pub(crate) fn rejected_builds(&self, target: Option<&Revision>) -> ImageBuilds {
+    /// These are the builds that have replaced those of the accepted revision, unless `target` has pulled them too. A
+    /// revision without a verdict counts only if the member is rolling back from it.
+    pub(crate) fn rejected_builds(&self, target: Option<&Revision>, outgoing: Option<&Revision>) -> ImageBuilds {
         let all = &self.header.pulled_builds.0;
         let accepted = self.accepted_revision();
         let is_trusted = |known: &&PulledBuild| {
-            Some(&known.revision) == target
-                || matches!(self.revision_phase(&known.revision), RevisionPhase::Accepted | RevisionPhase::Replaced)
+            let revision = Some(&known.revision);
+            match self.revision_phase(&known.revision) {
+                RevisionPhase::Accepted | RevisionPhase::Replaced => true,
+                RevisionPhase::InProgress | RevisionPhase::Superseded => revision != outgoing,
+                RevisionPhase::Submitted | RevisionPhase::Rejected | RevisionPhase::Quarantined(_) => {
+                    revision == target
+                }
+            }
         };
         let mut rejected: Vec<ImageBuild> = Vec::new();
         for known in all.iter().skip_while(|known| known.base.as_ref() != accepted).filter(|known| known.build.changed)

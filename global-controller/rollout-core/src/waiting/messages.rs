@@ -541,7 +541,7 @@ fn format_moved_tag(moved: &crate::model::MovedTag) -> String {
     let image = format::truncate_middle(&moved.image, format::MAX_PROBLEM_CHARS);
     let [first, other] =
         [&moved.first, &moved.other].map(|(member, digest)| format!("{digest:.19} on cluster {member}"));
-    format!("Tag {image} has moved during the run: it was {first}, and then {other}.")
+    format!("Tag {image} has moved: the run has pulled {first}, and then {other}.")
 }
 
 /// Returns the message for a rollout that disappeared from the hub.

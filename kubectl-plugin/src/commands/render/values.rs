@@ -14,8 +14,10 @@ pub(super) const FLAGS: [&str; 7] =
     ["-f", "--values", "--set", "--set-file", "--set-json", "--set-literal", "--set-string"];
 const TEMPLATE: &str =
     "apiVersion: v1\nkind: Values\nmetadata: {name: values}\njson: {{ toJson .Values | b64enc | quote }}";
-/// A shorter value, such as `1` or `info`, is often part of a Secret's data by chance.
-const MIN_SUBSTRING_BYTES: usize = 5;
+/// A value with fewer letters and digits, such as `1` or `tcp`, is often part of a Secret's data by chance.
+const MIN_WORD_BYTES: usize = 4;
+/// The longest escape of one byte, such as `\u0026`.
+const MAX_ESCAPE_BYTES: usize = 6;
 
 /// Returns the user's values as Helm merges them. Renders a chart without defaults, so that nulls remain.
 pub(super) async fn merge(source: &RenderSource) -> Result<Value> {
@@ -73,7 +75,35 @@ fn is_in_secret(value: &Value, manifest: &Manifest) -> bool {
     let entries = ["data", "stringData"].into_iter().filter_map(|field| manifest.0[field].as_object()).flatten();
     // Some charts expect a value that is already encoded.
     let mut contents = entries.flat_map(|(_, entry)| decode_base64(entry).into_iter().chain([to_text(entry)]));
-    contents.any(|content| content.trim() == text || (text.len() >= MIN_SUBSTRING_BYTES && content.contains(&text)))
+    // Helm prints a large number from a values file as `1.2345678e+07`.
+    let with_exponent = value.as_f64().map(|number| format!("{number:e}").replace('e', "e+0"));
+    contents.any(|content| {
+        content.trim() == text
+            || contains_escaped(&content, &text)
+            || with_exponent.as_ref().is_some_and(|number| content.contains(number))
+    })
+}
+
+/// Returns true if `content` has the words of `text` in a row. JSON, YAML and URLs escape or indent only what is between them.
+fn contains_escaped(content: &str, text: &str) -> bool {
+    let content: Vec<u8> = content.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
+    let words: Vec<&[u8]> = text.as_bytes().split(|byte| !byte.is_ascii_alphanumeric()).collect();
+    let is_at = |start: usize| {
+        let mut rest = &content[start..];
+        let mut gap = 0;
+        for word in &words {
+            if !word.is_empty() {
+                let Some(skipped) = (0..=gap.min(rest.len())).find(|skipped| rest[*skipped..].starts_with(word)) else {
+                    return false;
+                };
+                rest = &rest[skipped + word.len()..];
+                gap = 0;
+            }
+            gap += MAX_ESCAPE_BYTES;
+        }
+        true
+    };
+    words.iter().map(|word| word.len()).sum::<usize>() >= MIN_WORD_BYTES && (0..content.len()).any(is_at)
 }
 
 fn to_text(value: &Value) -> String {
@@ -102,5 +132,21 @@ mod tests {
         assert_eq!(paths, ["a", "b[0].c", "d"]);
         assert!(error.contains("valuesFrom") && !error.contains("hunter"), "{error}");
         check(["a", "b[0].c", "d"]).unwrap();
+    }
+
+    #[test]
+    fn escaped_value_is_found_in_a_secret() {
+        for (value, content, expected) in [
+            (json!(12_345_678), "1.2345678e+07", true),
+            (json!("Tr0ub4dor&3"), r#"{"key":"Tr0ub4dor\u00263"}"#, true),
+            (json!("p@ss/wörd"), "db://app:p%40ss%2Fw%C3%B6rd@db", true),
+            (json!("-----KEY-----\nab\ncd\n"), "key: |\n        -----KEY-----\n        ab\n        cd", true),
+            (json!("abcd"), "db://app:abcd@db", true),
+            (json!("shop.example.com"), "shop is one example of a service", false),
+            (json!(3), "db://app3", false),
+        ] {
+            let secret = Manifest(json!({"apiVersion": "v1", "kind": "Secret", "stringData": {"a": content}}));
+            assert_eq!(is_in_secret(&value, &secret), expected, "{value}");
+        }
     }
 }

@@ -97,8 +97,10 @@ struct Findings {
     verdicts: Vec<Verdict>,
     /// The rejected builds that pods run.
     rejected: Vec<ImageBuild>,
-    /// The problems of the containers that run a rejected build, and have no record of another one.
+    /// The problems of the containers that run a rejected build, and have no record of another one to pin.
     unrecorded: Vec<String>,
+    /// Whether one of those will stay.
+    is_blocked: bool,
 }
 
 /// Corrects the assessment by the builds that the pods run. Returns true if an image has to be pinned.
@@ -121,11 +123,12 @@ pub(super) async fn verify(
             }
         }
         for (rejected, pod) in check.find_rejected(recorded, set, &pods) {
-            let is_recorded = recorded.iter().any(|one| one.is_of_container(&rejected) && builds::applies_to(one, set));
-            if !is_recorded && !set.is_rolling && !set.is_status_stale {
+            let mut verdicts = recorded.iter().zip(&findings.verdicts);
+            if !verdicts.any(|(one, verdict)| one.is_of_container(&rejected) && *verdict != Verdict::Restored) {
                 let remedy =
                     "it is not accepted, so point the tag to the accepted build and restart the pods, or release a fix";
                 findings.unrecorded.push(describe_moved_tag(&rejected, &pod, remedy));
+                findings.is_blocked |= !set.is_rolling && !set.is_status_stale;
             }
             findings.rejected.push(rejected);
         }
@@ -147,8 +150,8 @@ pub(super) async fn verify(
 
 /// Adds the findings to an assessment. Returns true if an image has to be pinned.
 fn apply_findings(assignment: &Assignment, findings: Findings, assessment: &mut Assessment) -> bool {
-    let Findings { verdicts, unrecorded: mut problems, .. } = findings;
-    let is_blocked = !problems.is_empty() || verdicts.iter().any(|verdict| matches!(verdict, Verdict::Blocked(_)));
+    let Findings { verdicts, unrecorded: mut problems, is_blocked, .. } = findings;
+    let is_blocked = is_blocked || verdicts.iter().any(|verdict| matches!(verdict, Verdict::Blocked(_)));
     let is_healthy = assessment.workload.as_ref().is_some_and(|observed| observed.healthy);
     let records = assessment.records_mut(assignment);
     for (build, verdict) in records.builds.iter_mut().zip(&verdicts) {
@@ -263,6 +266,15 @@ mod tests {
             assert_eq!(records.builds_restored_at, None);
             assert!(assessment.workload.unwrap().retained.unwrap().runs_rejected_revision);
         }
+    }
+
+    #[test]
+    fn rule_30_rejected_build_without_a_record_to_pin_blocks_the_rollback() {
+        let (assignment, mut assessment) = healthy_rollback();
+        let found = Findings { unrecorded: vec!["moved".to_owned()], is_blocked: true, ..findings(Verdict::Restored) };
+        assert!(!apply_findings(&assignment, found, &mut assessment));
+        assert_eq!(assessment.outcome, ReportOutcome::UpdateBlocked);
+        assert!(assessment.workload.unwrap().retained.unwrap().runs_rejected_revision);
     }
 
     #[test]

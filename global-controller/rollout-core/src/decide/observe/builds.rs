@@ -31,7 +31,6 @@ fn list_unknown(draft: &Draft<'_>, name: &MemberName) -> Vec<PulledBuild> {
     // For a member that has skipped the accepted v2, the builds of v2 are new too.
     let was_current = record.previous().is_some_and(|previous| previous.revision.as_ref() == accepted);
     let reported = observed.into_iter().flat_map(|observed| observed.builds.iter());
-    let unknown = reported.filter(|build| !state.header.pulled_builds.contains(run.id, build));
     let describe = |build: &ImageBuild| PulledBuild {
         run: run.id,
         revision: run.revision.clone(),
@@ -39,5 +38,5 @@ fn list_unknown(draft: &Draft<'_>, name: &MemberName) -> Vec<PulledBuild> {
         member: name.clone(),
         build: ImageBuild { changed: build.changed && was_current, ..build.clone() },
     };
-    unknown.map(describe).collect()
+    reported.map(describe).filter(|pulled| !state.header.pulled_builds.covers(pulled)).collect()
 }

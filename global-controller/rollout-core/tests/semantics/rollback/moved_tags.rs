@@ -62,6 +62,27 @@ fn rule_30_digest_that_other_clusters_may_not_report_holds_nothing() {
 }
 
 #[test]
+fn rule_30_first_report_of_a_build_does_not_hide_what_later_ones_show() {
+    let mut sim = fleet("a a b");
+    sim.agents.get_mut("m01").unwrap().pulled = Some(ImageBuild { ambiguous: true, changed: false, ..build("a") });
+    sim.run_to_completion();
+    sim.assert_fleet("TagMoved", "v2 v2 v2");
+    sim.apply_action(Abort, "v2");
+    assert_eq!(rejected(&sim, "m01"), [build("b"), build("a")]);
+}
+
+#[test]
+fn rule_30_catch_up_may_pull_the_build_of_a_revision_in_progress() {
+    let mut sim = fleet("a a a");
+    sim.run_to_completion();
+    push(&mut sim, "b b b");
+    sim.release_image("v3");
+    sim.add_member("m04", "prod");
+    sim.settle();
+    assert_eq!((sim.assignments["m04"].spec.accepted, rejected(&sim, "m04")), (true, vec![]));
+}
+
+#[test]
 fn rule_30_retry_may_pull_another_build() {
     let mut sim = fleet("a a a");
     sim.settle();
