@@ -43,6 +43,14 @@ impl AlertRule {
         alert.labels.get(&self.cluster_label).is_some_and(|name| inputs.members.contains_key(name.as_str()))
     }
 
+    /// Returns whether a matching alert fires, but names neither a member nor a rollout.
+    fn is_unattributed(&self, alert: &ReceivedAlert, inputs: &Inputs) -> bool {
+        alert.is_firing()
+            && self.matches(alert)
+            && !self.names_member(alert, inputs)
+            && !alert.labels.contains_key(ROLLOUT)
+    }
+
     /// Returns whether an alert is about the release, as far as its `rollout` and `namespace` labels show (rule 29).
     fn concerns(&self, alert: &ReceivedAlert, run: &Run, state: &RolloutState, inputs: &Inputs) -> bool {
         // An alert for the rollout `cart` counts for `checkout` only if the rule matches on that label itself.
@@ -102,13 +110,7 @@ impl AlertRule {
     /// Returns the reasons why the gate could pass although an alert fires.
     pub(super) fn warnings(&self, inputs: &Inputs) -> Vec<String> {
         let label = &self.cluster_label;
-        let is_unattributed = |alert: &&ReceivedAlert| {
-            alert.is_firing()
-                && self.matches(alert)
-                && !self.names_member(alert, inputs)
-                && !alert.labels.contains_key(ROLLOUT)
-        };
-        let unattributed = inputs.alerts.values().find(is_unattributed).map(|alert| {
+        let unattributed = inputs.alerts.values().find(|alert| self.is_unattributed(alert, inputs)).map(|alert| {
             let name = alert.name();
             format!("Alert {name} matches but cannot fail the gate: its label {label} names no MemberCluster. Check spec.analysis.alerts.clusterLabel.")
         });
@@ -255,6 +257,25 @@ impl AnalysisRun<'_> {
         })
     }
 
+    /// Returns an alert that has started in a namespace of the release during the run, if its cluster cannot be told.
+    ///
+    /// Once any alert names a member, the label is known to work, and other values are clusters outside the fleet.
+    fn find_unattributed_alert<'i>(
+        &self,
+        rule: &AlertRule,
+        state: &RolloutState,
+        inputs: &'i Inputs,
+    ) -> Option<&'i ReceivedAlert> {
+        let found = inputs.alerts.values().find(|alert| {
+            alert.starts_at >= self.run.started_at
+                && alert.namespace().is_some()
+                && rule.is_unattributed(alert, inputs)
+                && rule.concerns(alert, self.run, state, inputs)
+        })?;
+        let is_label_proven = inputs.alerts.values().any(|alert| rule.names_member(alert, inputs));
+        (self.run.is_progressing() && !is_label_proven).then_some(found)
+    }
+
     /// Returns why the alerts keep the gate from passing, although none of them has failed it: alerts may have been
     /// missed, or one that predates the update still fires.
     pub(crate) fn alert_hold(&self, state: &RolloutState, inputs: &Inputs) -> Option<(Verdict, String)> {
@@ -266,6 +287,14 @@ impl AnalysisRun<'_> {
             }
             if let Some(alert) = self.find_ambiguous_alert(rule, state, inputs) {
                 return Some((Verdict::Inconclusive, format!("alert {} is firing{AMBIGUOUS_SUFFIX}", alert.name())));
+            }
+            if let Some(alert) = self.find_unattributed_alert(rule, state, inputs) {
+                let text = format!(
+                    "alert {} is firing in a namespace of the release, but its label {} names no MemberCluster. Correct the label or spec.analysis.alerts.clusterLabel",
+                    alert.name(),
+                    rule.cluster_label
+                );
+                return Some((Verdict::Inconclusive, text));
             }
             // An alert from before the update cannot fail the gate, but it would hide the same alert if v2 caused it.
             let from_any_time = members.into_keys().map(|name| (name, Timestamp::MIN)).collect();

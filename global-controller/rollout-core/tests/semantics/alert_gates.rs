@@ -235,6 +235,19 @@ fn rule_26_alert_gate_warns_if_alerts_could_be_missed() {
 }
 
 #[test]
+fn rule_29_alert_of_an_unknown_cluster_holds_the_gate_until_some_alert_names_a_member() {
+    let mut sim = fixture("{match: {severity: critical}}");
+    sim.run_for(10);
+    sim.fire_alert("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "eks-m1"), ("namespace", "shop")], 0);
+    sim.run_for(300);
+    assert_eq!((sim.reason(), sim.count_running("v2")), ("GateInconclusive", 2));
+    assert!(sim.message().contains("names no MemberCluster"), "{}", sim.message());
+    sim.fire_alert("2", &[("alertname", "Watchdog"), ("cluster", "m3")], 0);
+    sim.run_for(300);
+    assert_eq!(sim.phase(), Phase::Succeeded);
+}
+
+#[test]
 fn rule_25_placeholder_in_an_alert_matcher_is_invalid() {
     for alerts in
         ["{match: {cluster: '{{cluster}}'}}", "{match: {team: '${TEAM}'}}", "{match: {a: b}, clusterLabel: $label}"]
