@@ -138,7 +138,7 @@ struct MemberRecord {
     /// When the member was last restored from a backup.
     restored_at: Option<i64>,
     /// Whether the rollout was deleted without the member, so that its quarantine need not cover it.
-    is_stranger: bool,
+    missed_deletion: bool,
     /// Whether a pod canary may have been left here in the same way.
     may_be_frozen: bool,
 }
@@ -232,7 +232,7 @@ impl Oracle {
         self.is_disturbed = true;
         self.forget_undos();
         for (index, member) in world.members.iter().enumerate() {
-            self.members[index].is_stranger |= !member.is_planned();
+            self.members[index].missed_deletion |= !member.is_planned();
             self.record_release(world, index);
         }
         for (member, record) in world.members.iter().zip(&mut self.members).filter(|_| is_orphaned) {

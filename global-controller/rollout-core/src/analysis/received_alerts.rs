@@ -257,7 +257,7 @@ impl AnalysisRun<'_> {
         })
     }
 
-    /// Returns an alert that has started in a namespace of the release during the run, if its cluster cannot be told.
+    /// Returns an alert that has started in a namespace of the release during the run, if its cluster is unknown.
     ///
     /// Once any alert names a member, the label is known to work, and other values are clusters outside the fleet.
     fn find_unattributed_alert<'i>(

@@ -5,8 +5,8 @@ use crds::{Intent, RolloutAssignmentSpec};
 
 use super::draft::Draft;
 use super::{build_assignment, claims, inherit, reject, rejections, release};
-use crate::common::{MemberName, format};
-use crate::model::{Cause, Command, EventKind, MemberPhase, MemberRecord};
+use crate::common::{MemberName, Timestamp, format};
+use crate::model::{Cause, Command, EventKind, Inputs, MemberPhase, MemberRecord, RolloutState};
 use crate::planning::patience::FIX_PATIENCE;
 
 /// Records that the rollout is being deleted, and rejects the runs that nothing would judge anymore.
@@ -108,23 +108,30 @@ fn withdraw_all(draft: &mut Draft<'_>) {
 /// The rollback assignment is already in the store. It is withdrawn once the member has rolled back, or has exceeded
 /// its deadline since it reconnected.
 fn must_roll_back_first(draft: &Draft<'_>, name: &MemberName) -> bool {
-    let Some(run) = draft.state.run() else { return false };
-    let Some(record) = draft.state.members.get(name) else { return false };
-    let inputs = draft.inputs;
-    let now = inputs.now;
-    let since = match record.phase {
-        // An unreachable member gets its full deadline when it reconnects.
-        MemberPhase::Deferred => now,
-        MemberPhase::RollingBack { .. } if !inputs.is_reachable(name) => now,
-        // A new leader grants the full deadline again, because the member may have had no leader to report to.
-        MemberPhase::RollingBack { since } => since.max(inputs.leading_since),
-        _ => return false,
-    };
+    let Draft { state, inputs, .. } = draft;
+    let is_pending = state.members.get(name).is_some_and(|record| record.phase.has_pending_rollback());
     let is_rollback = |assignment: &RolloutAssignmentSpec| assignment.intent == Intent::Rollback;
     let is_assigned = inputs.has_agent(name) && inputs.assignments.get(name).is_some_and(is_rollback);
+    is_pending && is_assigned && rollback_deadline(name, state, inputs).is_none_or(|deadline| deadline > inputs.now)
+}
+
+/// Returns when a reachable member's rollback is given up. An unreachable one gets its full deadline when it reconnects.
+fn rollback_deadline(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> Option<Timestamp> {
+    let MemberPhase::RollingBack { since } = state.members.get(name)?.phase else { return None };
+    let limit = state.run()?.rules.progress_deadline();
     // The claims of this rollout keep the one that replaces it from starting, which may have the fix (rule 31).
-    let deadline = run.rules.progress_deadline();
-    is_assigned && since + if inputs.hub.replaced { deadline.min(FIX_PATIENCE) } else { deadline } > now
+    let limit = if inputs.hub.replaced { limit.min(FIX_PATIENCE) } else { limit };
+    // A new leader grants the full deadline again, because the member may have had no leader to report to.
+    inputs.is_reachable(name).then_some(since.max(inputs.leading_since) + limit)
+}
+
+/// Returns the next time at which a deleted rollout gives up a rollback.
+pub(super) fn next_deadline(state: &RolloutState, inputs: &Inputs) -> Option<Timestamp> {
+    if !state.header.deleting {
+        return None;
+    }
+    let deadlines = state.members.keys().filter_map(|name| rollback_deadline(name, state, inputs));
+    deadlines.filter(|deadline| *deadline > inputs.now).min()
 }
 
 fn deletion_message(draft: &Draft<'_>) -> String {

@@ -4,7 +4,7 @@
 use crds::Reason;
 
 use super::draft::Draft;
-use super::{authors, history, release, rollback, start};
+use super::{authors, deletion, history, release, rollback, start};
 use crate::analysis::AnalysisRun;
 use crate::analysis::delayed::describe_delay;
 use crate::common::{MemberName, RunId, ShortList, Timestamp};
@@ -100,6 +100,7 @@ fn next_decision_time(draft: &mut Draft<'_>) -> Option<Timestamp> {
     let mut times = vec![
         view.tally.next_due(),
         missing_hold_end(&state.header),
+        deletion::next_deadline(state, inputs),
         state.header.prerequisites.as_ref().map(|recorded| recorded.not_before),
     ];
     for run in &state.runs {

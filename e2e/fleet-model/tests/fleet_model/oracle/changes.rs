@@ -124,7 +124,8 @@ impl Oracle {
         }
         record.failing = (!world.registry.starts_on(build, index)).then(|| (revision.clone(), world.hub.now));
         let is_rejected = record.failed.contains(revision)
-            || (!record.is_stranger && self.rollouts.get(MAIN).is_some_and(|main| main.quarantined.contains(revision)));
+            || (!record.missed_deletion
+                && self.rollouts.get(MAIN).is_some_and(|main| main.quarantined.contains(revision)));
         require(!is_rejected || !member.is_online(), Fault::RejectedRevisionReturned, || {
             format!("{} got the rejected revision with {image} again, without a retry", member.name)
         })

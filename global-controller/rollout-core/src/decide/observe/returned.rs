@@ -57,7 +57,13 @@ pub(super) fn find_regression(
             let revision = state.header.pulled_builds.revision_of(report.workload.as_ref()?.builds.first()?)?;
             is_news(revision).then(|| Regression::Pulled(revision.clone()))
         }
-        (MemberPhase::Observing, ReportOutcome::Observed) => find_returned().map(Regression::Returned),
+        // What a deleted rollout has left has not returned, and its inherited state undoes it (rule 51).
+        (MemberPhase::Observing, ReportOutcome::Observed) if record.inherited().is_none() => {
+            let revision = find_returned()?;
+            // If v3 has just superseded v2, the observation for v3 shows whether the member has v2.
+            let is_outdated = revision == assignment.revision && !state.revision_phase(&revision).is_rejected();
+            (!is_outdated).then_some(Regression::Returned(revision))
+        }
         (MemberPhase::Unhealthy { .. }, outcome @ (ReportOutcome::Drifted | ReportOutcome::PreviousChanged)) => {
             let run = state.accepted_run().filter(|run| run.id == record.run && !run.can_undo(record))?;
             // An agent whose backup is two revisions old does not find the state that its assignment expects. With
