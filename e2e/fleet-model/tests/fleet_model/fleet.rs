@@ -27,9 +27,7 @@ pub struct Fleet {
     pub files: [Payload; 2],
     /// Whether the main rollout is created again once its deletion ends.
     pub awaits_creation: bool,
-    /// Whether a user has run `kubectl rollout undo`.
-    pub has_undo: bool,
-    /// Whether the rollout may have forgotten a member. Like any takeover from kubectl, the next one after an undo needs
+    /// Whether the rollout may have forgotten a member. As in any takeover, the fields of other managers then need
     /// `forceConflicts`.
     pub has_release: bool,
     pub oracle: Oracle,
@@ -47,7 +45,6 @@ impl Fleet {
             registry: Registry::default(),
             files: Default::default(),
             awaits_creation: false,
-            has_undo: false,
             has_release: false,
             oracle: Oracle::default(),
             trace: None,

@@ -209,3 +209,12 @@ fn rule_30_backup_from_before_a_pin_is_pinned_again() {
     let events = [Release(Good), Wait(30), Act(Rollback), Rounds(2), BackUp(0), Finish, Restore(0)];
     assert_passes(Setup { content: Content::Image, ..ON_LATEST }, &events);
 }
+
+#[test]
+fn rule_30_backup_that_is_restored_around_an_observation_does_not_become_a_good_previous_state() {
+    for (content, rounds) in [Content::App, Content::Image].into_iter().flat_map(|one| [(one, 0), (one, 1)]) {
+        let rejected = [Release(Broken), Wait(30), BackUp(0), Finish, Add(Worker), Release(Broken), Finish];
+        let restored = [Release(Broken), Rounds(rounds), Restore(0)];
+        assert_passes(Setup { content, ..TWO_ROLLOUTS }, &[&rejected[..], &restored].concat());
+    }
+}

@@ -52,7 +52,6 @@ impl Fleet {
 
     pub fn perform(&mut self, process: &mut AgentProcess, event: Event) -> Verdict {
         self.log(|| format!("{event:?}"));
-        self.has_undo |= matches!(event, Event::Undo(_));
         self.has_release |=
             matches!(event, Event::Delete | Event::Orphan | Event::Deselect(_) | Event::DeleteMember(_));
         match event {
@@ -219,11 +218,10 @@ impl Fleet {
 
     /// Sets `forceConflicts`, as the status asks, if a forgotten member has fields of kubectl or of another rollout.
     fn force_conflicts(&mut self) {
-        let was_enrolled_again = self.members.iter().any(|member| member.binding > 0);
         for (name, file) in ROLLOUTS.into_iter().zip(&self.files) {
             let waiting = self.hub.find(name).and_then(|rollout| self.hub.summarize(rollout).status.waiting_on);
             let asks = waiting.is_some_and(|waiting| waiting.reason == Reason::Rejected);
-            if asks && ((self.has_undo && self.has_release) || was_enrolled_again) {
+            if asks && self.has_release {
                 self.hub.forces_conflicts = true;
                 self.hub.apply(name, file, self.setup.strategy);
             }

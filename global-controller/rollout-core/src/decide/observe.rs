@@ -38,7 +38,9 @@ fn record_report(draft: &mut Draft<'_>, name: &MemberName) -> bool {
     builds::record_pulled(draft, name);
     let Some(record) = draft.state.members.get(name) else { return true };
     let next = observe_member(name, record, &draft.state, inputs);
-    let regression = returned::find_regression(name, &next, &draft.state, inputs);
+    let regression = returned::find_before_update(name, record, &draft.state, inputs)
+        .filter(|_| next.phase == MemberPhase::Planned)
+        .or_else(|| returned::find_regression(name, &next, &draft.state, inputs));
     if next == *record && regression.is_none() {
         return true;
     }

@@ -76,6 +76,19 @@ pub(super) fn find_regression(
     }
 }
 
+/// Returns the rejected revision that has kept an update from starting. `record` must not reflect the report yet, because that
+/// discards the previous state.
+pub(super) fn find_before_update(
+    name: &MemberName,
+    record: &MemberRecord,
+    state: &RolloutState,
+    inputs: &Inputs,
+) -> Option<Regression> {
+    let (_, report) = inputs.report(name).filter(|(_, report)| report.outcome == ReportOutcome::PreviousChanged)?;
+    let observed = report.workload.as_ref().filter(|_| matches!(record.phase, MemberPhase::Applying { .. }))?;
+    find_returned(name, record, observed, state, inputs).map(Regression::Returned)
+}
+
 /// Returns a rejected revision that a member runs, although its record has none.
 fn find_returned(
     name: &MemberName,
@@ -145,6 +158,13 @@ pub(super) fn record_regression(draft: &mut Draft<'_>, name: &MemberName, regres
         Regression::Lost => observe_again(draft, name),
         Regression::Returned(revision) => {
             let containers = find_images(&revision, name, &draft.state, draft.inputs).unwrap_or_default().into_keys();
+            // A backup may lack the snapshot of the previous state, which the next update would then take of the rejected
+            // revision. That state is recorded as rejected instead, so that the member falls back to the accepted one.
+            let may_fall_back = draft.state.accepted_run().is_some_and(|run| run.payload.manifests().is_some());
+            if let Some(record) = draft.record_mut(name).filter(|record| may_fall_back && record.phase.is_unassigned())
+            {
+                record.forget_previous();
+            }
             if let Some(point) = draft.record_mut(name).and_then(|record| record.restore_point.as_mut()) {
                 // The observation must not become the previous state of the next update.
                 point.updated = UpdateStatus::Yes;
