@@ -11,6 +11,7 @@ pub(crate) mod next_run;
 pub(crate) mod patience;
 pub(crate) mod policy;
 pub(crate) mod promotion;
+pub(crate) mod rejected_builds;
 pub(crate) mod removal;
 pub(crate) mod selection;
 pub(crate) mod stages;

@@ -21,6 +21,7 @@ use crate::model::{
     PodCanary, Reachability, RestorePoint, RevisionEvent, RolloutState, Run, RunPhase, UpdateStatus,
 };
 use crate::planning::handover::objects_to_hand_over;
+use crate::planning::rejected_builds::rejected_builds;
 use crate::planning::untested::{unplan_content, untested_content};
 use crate::progress::hooks::stop_hooks_after_abort;
 use crate::progress::pod_canary::plan_pod_canary;
@@ -450,12 +451,17 @@ fn is_return(draft: &Draft<'_>, run: &Run, name: &MemberName, hash: &str) -> boo
 }
 
 /// Returns [`RolloutAssignmentSpec::rejected_builds`].
-fn rejected_builds(state: &RolloutState, run: &Run, intent: Intent, previous: Option<&PreviousState>) -> ImageBuilds {
+fn choose_rejected_builds(
+    state: &RolloutState,
+    run: &Run,
+    intent: Intent,
+    previous: Option<&PreviousState>,
+) -> ImageBuilds {
     match intent {
         Intent::Rollback => {
-            state.rejected_builds(previous.and_then(|previous| previous.revision.as_ref()), Some(&run.revision))
+            rejected_builds(state, previous.and_then(|previous| previous.revision.as_ref()), Some(&run.revision))
         }
-        _ if run.is_accepted() => state.rejected_builds(Some(&run.revision), None),
+        _ if run.is_accepted() => rejected_builds(state, Some(&run.revision), None),
         _ => ImageBuilds::default(),
     }
 }
@@ -511,7 +517,7 @@ fn build_spec(
         on_behalf_of: on_behalf_of.map(Into::into),
         expected_hash: None,
         pod_limit: None,
-        rejected_builds: rejected_builds(&draft.state, run, intent, previous.as_ref()),
+        rejected_builds: choose_rejected_builds(&draft.state, run, intent, previous.as_ref()),
         previous,
         inherited: draft.state.members.get(member).and_then(|record| record.inherited().cloned()),
         retain_snapshot: false,

@@ -3,11 +3,10 @@
 //! A tag can be pushed again, so a revision does not say which build a cluster runs. One member's report can only hold a
 //! run or keep a rollback from completing. No cluster is ever given a digest that another one has reported.
 
-use crds::{ImageBuild, ImageBuilds, Revision};
+use crds::{ImageBuild, Revision};
 use serde::{Deserialize, Serialize};
 
 use crate::common::{MemberName, RunId};
-use crate::model::{RevisionPhase, RolloutState};
 
 /// The maximum number of builds: those of two full reports. The header is written in every decision.
 const MAX_BUILDS: usize = 32;
@@ -40,6 +39,10 @@ pub struct MovedTag {
 }
 
 impl PulledBuilds {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &PulledBuild> {
+        self.0.iter()
+    }
+
     /// Returns whether a report of a build adds nothing to what is known of its run.
     pub(crate) fn covers(&self, pulled: &PulledBuild) -> bool {
         let new = &pulled.build;
@@ -89,36 +92,7 @@ impl PulledBuilds {
     }
 }
 
-fn is_same(one: &ImageBuild, other: &ImageBuild) -> bool {
+/// Returns whether both are the same build of the same container.
+pub(crate) fn is_same(one: &ImageBuild, other: &ImageBuild) -> bool {
     one.digest == other.digest && one.container == other.container && one.workload == other.workload
-}
-
-impl RolloutState {
-    /// Returns the builds that a member must not run once it has returned to `target`, the latest first.
-    ///
-    /// These are the builds that have replaced those of the accepted revision, unless `target` has pulled them too. A
-    /// revision without a verdict counts only if the member is rolling back from it.
-    pub(crate) fn rejected_builds(&self, target: Option<&Revision>, outgoing: Option<&Revision>) -> ImageBuilds {
-        let all = &self.header.pulled_builds.0;
-        let accepted = self.accepted_revision();
-        let is_trusted = |known: &&PulledBuild| {
-            let revision = Some(&known.revision);
-            match self.revision_phase(&known.revision) {
-                RevisionPhase::Accepted | RevisionPhase::Replaced => true,
-                RevisionPhase::InProgress | RevisionPhase::Superseded => revision != outgoing,
-                RevisionPhase::Submitted | RevisionPhase::Rejected | RevisionPhase::Quarantined(_) => {
-                    revision == target
-                }
-            }
-        };
-        let mut rejected: Vec<ImageBuild> = Vec::new();
-        for known in all.iter().skip_while(|known| known.base.as_ref() != accepted).filter(|known| known.build.changed)
-        {
-            let mut excluded = all.iter().filter(is_trusted).map(|trusted| &trusted.build).chain(&rejected);
-            if !excluded.any(|build| is_same(build, &known.build)) {
-                rejected.push(known.build.clone());
-            }
-        }
-        ImageBuild::collect(rejected.into_iter().rev())
-    }
 }
