@@ -34,7 +34,7 @@ pub(crate) fn assess_removal(run: &Run, plan: &[MemberName], state: &RolloutStat
         return run.removal.clone();
     }
     let earlier = list_earlier_runs(run, state);
-    // After a store loss, the hub may not know what the members have, and only a user can tell what is deleted. The same
+    // After a store loss, the hub may not know what the members have, and only a user knows what is deleted. The same
     // is true of the objects that a rejected first revision has adopted.
     let is_unknown =
         earlier.iter().any(|run| !state.has_payload(run)) || (earlier.is_empty() && run.payload.is_empty());
