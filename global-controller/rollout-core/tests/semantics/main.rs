@@ -102,6 +102,7 @@ mod steps;
 mod strategies;
 mod templates;
 mod time;
+mod transcripts;
 mod undo_by_hand;
 mod unreachable_gate;
 mod untested_content;

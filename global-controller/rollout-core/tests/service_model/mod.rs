@@ -24,16 +24,20 @@ pub mod release;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::simulation::transcript;
+
 /// Returns `work` of each job, computed on all cores. The order of the results does not depend on the threads.
 pub fn map_in_parallel<J: Sync, R: Send + Sync>(jobs: &[J], work: impl Fn(&J) -> R + Sync) -> Vec<R> {
     let results: Vec<OnceLock<R>> = jobs.iter().map(|_| OnceLock::new()).collect();
     let next = AtomicUsize::new(0);
+    let test = transcript::thread_name();
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
                 loop {
                     let index = next.fetch_add(1, Ordering::Relaxed);
                     let Some(job) = jobs.get(index) else { return };
+                    transcript::set_name(format!("{test}/{index}"));
                     results[index].get_or_init(|| work(job));
                 }
             });

@@ -7,6 +7,7 @@ use super::background::{Position, Row, Traffic, cluster_index, member_name};
 use super::faults::{FIX, RELEASE, Service, Symptom};
 use super::promises::{Experience, Harm, Observation, Oracle, Promise};
 use crate::simulation::service::TICK;
+use crate::simulation::transcript::Transcript;
 use crate::simulation::{Simulation, Spec, images};
 use crate::traffic::Random;
 
@@ -134,7 +135,20 @@ impl Rollout {
     }
 
     pub fn run(&self, service: Service) -> Outcome {
-        let mut release = Release::start(self, service);
+        self.run_in(self.create_simulation(), service)
+    }
+
+    /// Runs a release, and returns its readable transcript.
+    pub fn transcribe(&self, service: Service) -> String {
+        let transcript = Transcript::readable();
+        let mut sim = self.create_simulation();
+        sim.transcript = transcript.clone();
+        self.run_in(sim, service);
+        transcript.text()
+    }
+
+    fn run_in(&self, sim: Simulation, service: Service) -> Outcome {
+        let mut release = Release::start(self, sim, service);
         release.settle(&[]);
         while release.seconds() < self.follow && !release.is_over() {
             release.tick();
@@ -198,8 +212,7 @@ struct Release<'a> {
 }
 
 impl<'a> Release<'a> {
-    fn start(rollout: &'a Rollout, service: Service) -> Self {
-        let mut sim = rollout.create_simulation();
+    fn start(rollout: &'a Rollout, mut sim: Simulation, service: Service) -> Self {
         sim.start_service(|pods| service.load(pods));
         sim.agents.values_mut().for_each(|agent| agent.drains_slowly = service.drains_slowly);
         sim.service.as_mut().unwrap().ingestion.clone_from(&service.ingestion);

@@ -6,6 +6,7 @@ use rollout_core::{
     Timestamp, measurements_due, preview,
 };
 
+use super::transcript::format_request;
 use super::{Simulation, secs};
 
 /// Returns gate settings without a metrics source.
@@ -79,6 +80,7 @@ pub fn plan(sim: &Simulation, answer: impl Fn(&str) -> QueryResult) -> crds::Pla
     }
     assert_eq!(preflight.requests(&samples), []);
     preflight.report(&samples, &mut plan);
+    sim.transcribe_detail(|| serde_json::json!(plan).to_string());
     plan
 }
 
@@ -136,9 +138,7 @@ impl Simulation {
         let mut lines = Vec::new();
         // As in the controller, a round is followed by the next one at once if that is due, as after a stall.
         for _ in 0..20 {
-            for (key, sample) in self.run_round(requests) {
-                lines.push(format!("{key}: {} {}", sample.verdict.as_str(), sample.detail));
-            }
+            lines.extend(self.run_round(requests));
             if lines.is_empty() || self.service.as_ref().is_none_or(|service| service.ingestion.is_none()) {
                 break;
             }
@@ -149,11 +149,18 @@ impl Simulation {
         }
         // A baseline must outlive the controller's cleanup, and a finished run must not need its measurements.
         if self.service.is_some() || rollout_core::needs_cleanup(&self.state, &self.samples) {
+            self.transcribe_deletions(&obsolete);
             for key in &obsolete {
                 self.samples.remove(key);
             }
         }
         lines
+    }
+
+    fn transcribe_deletions(&self, keys: &[SampleKey]) {
+        for key in keys.iter().map(ToString::to_string).collect::<std::collections::BTreeSet<_>>() {
+            self.transcribe_detail(|| format!("Delete {key}"));
+        }
     }
 
     /// Stubs the result of every query in a member's preflight from now on.
@@ -168,10 +175,11 @@ impl Simulation {
         !self.run_round(due).is_empty()
     }
 
-    /// Runs the requests whose data has arrived, and stores and returns all new samples. Stubbed results are never late.
-    fn run_round(&mut self, requests: Vec<MeasurementRequest>) -> Vec<(SampleKey, Sample)> {
+    /// Runs the requests whose data has arrived, and stores and describes all new samples. Stubbed results are never late.
+    fn run_round(&mut self, requests: Vec<MeasurementRequest>) -> Vec<String> {
         let mut samples = Vec::new();
         for mut request in requests {
+            self.transcribe_detail(|| format_request(&request));
             if let Some(service) = &self.service {
                 let checks = request.data_checks.iter();
                 let results: Vec<_> =
@@ -182,8 +190,12 @@ impl Simulation {
             }
             samples.extend(self.take_samples(&request));
         }
-        self.samples.extend(samples.clone());
-        samples
+        let describe =
+            |(key, sample): &(SampleKey, Sample)| format!("{key}: {} {}", sample.verdict.as_str(), sample.detail);
+        let lines: Vec<String> = samples.iter().map(describe).collect();
+        self.transcribe(|| lines.clone());
+        self.samples.extend(samples);
+        lines
     }
 
     fn take_samples(&self, measurement: &MeasurementRequest) -> Option<(SampleKey, Sample)> {

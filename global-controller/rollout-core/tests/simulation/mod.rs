@@ -21,6 +21,7 @@ pub mod service;
 mod spec;
 pub mod stages;
 pub mod strategies;
+pub mod transcript;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -103,6 +104,7 @@ pub struct Simulation {
     pub notifications: Vec<rollout_core::RolloutNotification>,
     /// The analysis templates on the hub.
     pub templates: rollout_core::AnalysisTemplates,
+    pub transcript: transcript::Transcript,
     validated: Result<Arc<Rollout>, Vec<Problem>>,
     generation: i64,
     last_decision: Option<incremental::LastDecision>,
@@ -143,6 +145,7 @@ impl Simulation {
             more: false,
             notifications: Vec::new(),
             templates: BTreeMap::new(),
+            transcript: transcript::Transcript::from_env(),
             validated,
             generation: 0,
             last_decision: None,
@@ -387,6 +390,7 @@ impl Simulation {
         self.generation += 1;
         let fence = Fence { epoch: self.epoch, generation: self.generation };
 
+        self.transcribe(|| self.render(&decision.commands));
         self.notifications.extend(rollout_core::notifications(&self.state, &decision));
         self.wake_at = decision.wake_at;
         self.more = decision.has_more;
@@ -420,7 +424,9 @@ impl Simulation {
                 | Command::ReleaseFinalizer => {}
             }
         }
-        self.status = self.summary().status;
+        let summary = self.summary();
+        self.transcribe_status(&summary);
+        self.status = summary.status;
     }
 
     /// Alternates between deciding and reconciling the agents until nothing changes, without advancing time.
