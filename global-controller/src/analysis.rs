@@ -12,6 +12,7 @@
 //! The evaluation time is an argument, so all members of one round are measured at the same time however long the round
 //! takes. A result is plain data. Every failure has a reason and is never represented as a number.
 
+mod facts;
 mod live_images;
 pub(crate) mod member_queries;
 mod members;
@@ -19,7 +20,6 @@ mod permits;
 mod prometheus;
 mod providers;
 mod queue;
-mod samples;
 pub(crate) mod scheduler;
 mod web;
 

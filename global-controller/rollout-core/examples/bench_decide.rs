@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use crds::{ClusterScopeRollout, Fence, GateMode, Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::{
-    Claims, Command, Decider, DesiredState, GateSettings, HubInfo, Inputs, Map, MemberInfo, MemberName, Reachability,
-    ReceivedAlerts, Recovery, RolloutState, RunPhase, Samples, TimeDelta, Timestamp, lint, validate,
+    Claims, Command, Decider, DesiredState, Evidence, GateSettings, HubInfo, Inputs, Map, MemberInfo, MemberName,
+    Reachability, ReceivedAlerts, Recovery, RolloutState, RunPhase, TimeDelta, Timestamp, lint, validate,
 };
 
 const SPEC: &str = r#"{
@@ -64,7 +64,7 @@ impl Fleet {
             reports: Map::new(),
             claims: Claims::default(),
             actions: Vec::new(),
-            samples: Samples::new(),
+            evidence: Evidence::default(),
             alerts: ReceivedAlerts::new(),
             gates: Arc::new(GateSettings { when_unconfigured: GateMode::TimerOnly, ..GateSettings::default() }),
             hub_fresh: true,

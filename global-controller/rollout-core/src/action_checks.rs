@@ -6,10 +6,10 @@ pub(crate) mod retry;
 
 use crds::{ActionKind, Revision};
 
-use crate::analysis::holds::GateHold;
-use crate::analysis::{GateEvaluation, PreflightFinding};
+use crate::analysis::assess::preflight::PreflightFinding;
+use crate::analysis::assess::report::GateReport;
 use crate::common::{RunId, RunNumber, StageName, format};
-use crate::model::{Attempt, Inputs, MemberRecord, RollbackCheck, RolloutState, Run, RunPhase};
+use crate::model::{Attempt, Inputs, MemberRecord, RollbackCheck, RolloutState, Run, RunPhase, Waiver};
 use crate::planning::next_run::run_ahead_of_queue;
 use crate::recovery::is_store_behind;
 use crate::waiting::WaitingOn;
@@ -63,10 +63,14 @@ pub(crate) fn check_revision(requested: &Revision, revision: &Revision, owner: &
     )))
 }
 
-/// Evaluates the gate of a revision's run in progress. This reads all samples, so the checks share the result.
-pub(crate) fn evaluate_gate(revision: &Revision, state: &RolloutState, inputs: &Inputs) -> Option<GateEvaluation> {
+/// Returns the gate's report for a revision's run in progress. The checks share it.
+pub(crate) fn report_gate<'a>(
+    revision: &Revision,
+    state: &'a RolloutState,
+    inputs: &'a Inputs,
+) -> Option<GateReport<'a>> {
     let run = state.active_runs().find(|run| run.revision == *revision)?;
-    GateEvaluation::of(run, state, inputs)
+    Some(GateReport::of(run, state, inputs))
 }
 
 /// Checks that a run is at the requested step, and that the step needs an approval, now or after its pause.
@@ -171,10 +175,10 @@ pub(crate) fn check_rollback<'a>(
     Ok(RollbackEffect::RejectRun(run))
 }
 
-/// Checks that a revision can be expedited. `gate` is the result of [`evaluate_gate`].
+/// Checks that a revision can be expedited. `gate` is the result of [`report_gate`].
 pub(crate) fn check_expedite(
     revision: &Revision,
-    gate: Option<&GateEvaluation>,
+    gate: Option<&GateReport<'_>>,
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Result<(), Rejection> {
@@ -219,31 +223,6 @@ pub(crate) enum ResumeEffect {
     Reapply(RunId),
     /// Lets one run continue despite a finding.
     Waive(RunId, Waiver),
-}
-
-/// A finding that a user can accept.
-#[derive(Clone, Copy)]
-pub(crate) enum Waiver {
-    /// A member would be unable to roll back.
-    RollbackCheck,
-    /// The revision deletes all workloads.
-    Removal,
-    /// Members have pulled different builds for one image.
-    MovedTag,
-    /// The workload has no request metrics.
-    MissingMetrics,
-    /// Members fail without the revision.
-    FailingBaseline,
-    /// A member cannot have a pod canary.
-    PodCanary,
-    /// A member has lost its traffic.
-    Traffic,
-    /// Too few requests reach a pod canary.
-    CanaryTraffic,
-    /// A member is slower than its baseline.
-    Duration,
-    /// Only an earlier stage fails.
-    EarlierStages,
 }
 
 /// Returns the effect of resuming the run with this number. `waiting` is what it waits for, if it is in progress.
@@ -297,15 +276,7 @@ fn find_waiver(run: &Run, waiting: Option<&WaitingOn>) -> Option<Waiver> {
         WaitingOn::Preflight { finding: PreflightFinding::NoRequestMetrics, .. } => Some(Waiver::MissingMetrics),
         WaitingOn::Preflight { finding: PreflightFinding::PodCanaryUnsupported, .. } => Some(Waiver::PodCanary),
         WaitingOn::Delayed { delay, .. } if delay.is_baseline_failing => Some(Waiver::FailingBaseline),
-        WaitingOn::GateHold { hold, .. } => match hold {
-            GateHold::UnchangedFailing => Some(Waiver::FailingBaseline),
-            GateHold::TrafficDropped => Some(Waiver::Traffic),
-            GateHold::PodCanaryNoTraffic => Some(Waiver::CanaryTraffic),
-            GateHold::SlowerThanBaseline => Some(Waiver::Duration),
-            GateHold::EarlierStageFailing => Some(Waiver::EarlierStages),
-            // Missing data is no evidence that a user could accept.
-            GateHold::NoData => None,
-        },
+        WaitingOn::GateHold { hold, .. } => hold.waiver(),
         _ => None,
     }
 }

@@ -1,200 +1,21 @@
-//! Applies gates to runs: which measurements are due, and how they are evaluated.
+//! Applies gates to runs. Data flows down this list, and no module imports a later one:
 //!
-//! ```text
-//! analysis + configuration ──▶ Gate (stored in the run) ──▶ MeasurementRequest ──▶  provider  ──▶ QueryResult
-//!                                        ▲                                                          │ Rule::measure
-//!                                     decide ◀───── Inputs.samples ◀────── store ◀── Sample ◀────────┘
-//! ```
-//!
-//! A success rate or a duration is judged in three steps: `measure` and `excuses` turn results into a finding, `table` turns a
-//! stage's findings into an action, and `describe` turns either into a sentence.
+//! | Module | From | To |
+//! |---|---|---|
+//! | `sources`, `series` | A run, and when its members were updated | The series that its gate has |
+//! | `probe` | Those series and the time | The queries that are due, each with a name |
+//! | `measure` | Their results, and the state of a series | A `Reading` |
+//! | `assess` | A run and its `Evidence` | A `GateReport`. Only this module calls the decision table. |
+//! | `describe` | A reading or a report | Sentences, which no decision reads |
+//! | `record`, `rounds` | A reading and its sentence | The facts to store, and the points of charts |
 //!
 //! Only evidence can pass or fail a gate. Empty results, errors and non-numeric values do neither (rule 27).
 
-pub(crate) mod baselines;
-pub(crate) mod blame;
-mod cancel;
-pub(crate) mod catch_up;
-pub(crate) mod data_end;
-pub(crate) mod delayed;
+pub(crate) mod assess;
 pub(crate) mod describe;
-mod excuses;
-mod findings;
-pub(crate) mod gaps;
-pub(crate) mod holds;
-pub(crate) mod live_images;
-mod measure;
-pub(crate) mod missing_series;
-pub(crate) mod preflight;
-pub(crate) mod quiet;
-mod received_alerts;
-pub(crate) mod recheck;
-pub(crate) mod request;
-mod revision_pods;
-mod run;
-pub(crate) mod schedule;
+pub(crate) mod measure;
+pub(crate) mod probe;
+pub(crate) mod record;
+pub(crate) mod rounds;
 pub(crate) mod series;
-mod table;
-pub(crate) mod unchanged;
-mod unreachable;
-pub(crate) mod verdict;
-pub(crate) mod warnings;
-pub(crate) mod window;
-
-use crds::{GateMode, Payload};
-
-use crate::common::TimeDelta;
-use crate::gate::{Address, Analysis, GateSettings, Samples};
-use crate::model::{Pipeline, Rollout, RolloutState, Run, TemplateProblem, targets_of};
-
-pub(crate) use preflight::{Preflight, PreflightFinding};
-pub(crate) use run::AnalysisRun;
-pub(crate) use series::find_blocked_jobs;
-pub(crate) use verdict::{GateEvaluation, find_step_delay};
-
-/// How long after a request Prometheus may first see it: its default scrape interval.
-const SCRAPE_INTERVAL: TimeDelta = TimeDelta::from_mins(1);
-/// The shortest period that has the two samples that a rate needs.
-const TWO_SCRAPES: TimeDelta = TimeDelta::from_secs(2 * SCRAPE_INTERVAL.as_secs());
-/// How long after a pause a metric with data may stay undecided before the run is on hold. At one request per second, an
-/// unlucky cluster of a good release needs several minutes.
-const UNDECIDED_GRACE: TimeDelta = TimeDelta::from_mins(15);
-
-/// A list of sources in the controller configuration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SourceKind {
-    /// `prometheus.sources`.
-    Prometheus,
-    /// `web.sources`.
-    Web,
-}
-
-/// A metric source or template that a rollout needs but cannot use.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MissingSource {
-    /// The analysis templates cannot be resolved.
-    Template(TemplateProblem),
-    /// The source is not configured.
-    Unknown {
-        /// The list of sources.
-        kind: SourceKind,
-        /// The name of the source. Empty if the rollout names none and none is configured.
-        name: String,
-        /// The names of the configured sources.
-        configured: Vec<String>,
-    },
-    /// The source is not allowed for a namespace that the rollout changes.
-    NotForNamespace {
-        /// The list of sources.
-        kind: SourceKind,
-        /// The source's name.
-        name: String,
-        /// The namespace. Empty for a cluster-scoped object.
-        namespace: String,
-        /// The namespaces for which the source is allowed.
-        allowed: Vec<String>,
-    },
-    /// The configuration does not allow the source's address.
-    NotAllowed {
-        /// The address.
-        address: Address,
-        /// The allowed origins.
-        allowed: Vec<String>,
-    },
-}
-
-/// Returns the metric source that a rollout needs but cannot use, if any.
-///
-/// A rollout without `analysis` needs no source, and `gates.whenUnconfigured` applies instead. Addresses are checked
-/// against the current configuration, not against the run's stored defaults.
-pub(crate) fn missing_source(rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
-    missing_source_in(&rollout.pipeline, rollout.payload.as_ref().map(|payload| &payload.content), settings)
-}
-
-/// Like [`missing_source`], for a run that has started.
-pub(crate) fn missing_source_in_run(run: &Run, settings: &GateSettings) -> Option<MissingSource> {
-    missing_source_in(&run.pipeline, Some(&run.payload), settings)
-}
-
-fn missing_source_in(pipeline: &Pipeline, payload: Option<&Payload>, settings: &GateSettings) -> Option<MissingSource> {
-    if let Some(problem) = &pipeline.resolution.problem {
-        return Some(MissingSource::Template(problem.clone()));
-    }
-    pipeline.analyses().find_map(|(_, analysis)| {
-        let mut web_sources = analysis.checks().filter_map(|(_, check)| check.source());
-        missing_prometheus_source(analysis, payload, settings)
-            .or_else(|| web_sources.find_map(|name| missing_web_source(name, payload, settings)))
-    })
-}
-
-/// Checks that a web source exists, and allows every namespace of the payload (rule 69).
-fn missing_web_source(name: &str, payload: Option<&Payload>, settings: &GateSettings) -> Option<MissingSource> {
-    let kind = SourceKind::Web;
-    let name = name.to_owned();
-    let Some(allowed) = settings.web_sources.get(&name) else {
-        return Some(MissingSource::Unknown { kind, name, configured: settings.web_sources.keys().cloned().collect() });
-    };
-    let namespace = settings.find_denied_namespace(&name, payload?)?.clone();
-    Some(MissingSource::NotForNamespace { kind, name, namespace, allowed: allowed.iter().cloned().collect() })
-}
-
-/// Checks the `address` of an analysis, or else its named source, or else the first configured one (rule 46).
-fn missing_prometheus_source(
-    analysis: &Analysis,
-    payload: Option<&Payload>,
-    settings: &GateSettings,
-) -> Option<MissingSource> {
-    if let Some(address) = &analysis.address {
-        let allowed = settings.allowed_origins.iter().map(ToString::to_string).collect();
-        return (!address.has_origin_in(&settings.allowed_origins))
-            .then(|| MissingSource::NotAllowed { address: address.clone(), allowed });
-    }
-    if !analysis.needs_source(settings.from) {
-        return None;
-    }
-    let requested_source = analysis.source.clone();
-    let configured = settings.sources.clone();
-    let is_configured = requested_source.as_ref().map_or(!configured.is_empty(), |name| configured.contains(name));
-    if !is_configured {
-        return Some(MissingSource::Unknown {
-            kind: SourceKind::Prometheus,
-            name: requested_source.unwrap_or_default(),
-            configured,
-        });
-    }
-    let name = requested_source.or_else(|| configured.into_iter().next())?;
-    // A source without a list of namespaces is open to every rollout.
-    let allowed = settings.namespaces.get(&name)?;
-    let disallowed_target = targets_of(payload?).into_iter().find(|target| !allowed.contains(&target.namespace))?;
-    Some(MissingSource::NotForNamespace {
-        kind: SourceKind::Prometheus,
-        name,
-        namespace: disallowed_target.namespace,
-        allowed: allowed.iter().cloned().collect(),
-    })
-}
-
-/// Returns whether metrics are currently being measured, by a gate or its preflight.
-pub fn is_measured(state: &RolloutState) -> bool {
-    state.run().is_some_and(|run| run.recheck().is_some())
-        || state.measured_runs().any(|run| {
-            !AnalysisRun::of_stages(run).is_empty() || (run.gating.gate.is_some() && state.has_waiting_members())
-        })
-}
-
-/// Returns whether a rollout that is not measured has samples to delete or checks to cancel. What remains afterward are the
-/// baselines, and the images of the members that no run has reached.
-pub fn needs_cleanup(state: &RolloutState, samples: &Samples) -> bool {
-    let has_finished = state.runs.iter().all(Run::is_finished);
-    samples.iter().any(|(key, sample)| match key.metric.as_str() {
-        _ if sample.check.is_some() => true,
-        baselines::PREFLIGHT_SERIES => false,
-        live_images::SERIES => has_finished && key.member.as_ref().is_some_and(|one| state.members.contains_key(one)),
-        _ => has_finished,
-    })
-}
-
-/// Returns how a pause ends in a run that has no gate.
-pub(crate) fn mode_without_gate(run: &Run, settings: &GateSettings) -> GateMode {
-    if run.is_timer_only() { GateMode::TimerOnly } else { settings.when_unconfigured }
-}
+pub(crate) mod sources;

@@ -199,7 +199,7 @@ impl Decider {
 
 /// Returns the members whose progress may differ from `before`, or `None` if the plan may differ too.
 fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Option<BTreeSet<MemberName>> {
-    // Nothing is cached about samples and alerts.
+    // Nothing is cached about the evidence and the alerts.
     let Inputs {
         now,
         desired,
@@ -208,7 +208,7 @@ fn changed_members(state: &RolloutState, before: &Inputs, inputs: &Inputs) -> Op
         reports,
         claims,
         actions: _,
-        samples: _,
+        evidence: _,
         alerts: _,
         gates,
         batch_size,

@@ -13,12 +13,15 @@ pub(crate) mod cleanup;
 pub(crate) mod members;
 pub(crate) mod rollback;
 
-use crds::{GateMode, RollbackMode};
+use crds::{GateMode, RollbackMode, Verdict};
 
-use crate::analysis::holds::{GateHold, HeldGate, find_gate_hold, find_stopped_member};
-use crate::analysis::{
-    GateEvaluation, find_blocked_jobs, find_step_delay, missing_source, missing_source_in_run, mode_without_gate,
-};
+use crate::analysis::assess::failure::Failure;
+use crate::analysis::assess::hold::Hold;
+use crate::analysis::assess::pause::Outcome;
+use crate::analysis::assess::report::GateReport;
+use crate::analysis::describe::hold::describe_hold;
+use crate::analysis::describe::report::{describe_failure, describe_pause, describe_step_delay};
+use crate::analysis::sources::{missing_source, missing_source_in_run, mode_without_gate};
 use crate::common::{MemberName, RunId, RunNumber, ShortList, TimeDelta, Timestamp};
 use crate::model::{DesiredState, Inputs, MemberPhase, Removal, RollbackCheck, Rollout, RolloutState, Run, RunPhase};
 use crate::planning::approvals::has_irreplaceable_member;
@@ -200,6 +203,11 @@ pub(crate) fn may_advance(view: RunView<'_>) -> Result<&Rollout, WaitingOn> {
 
 /// Checks whether a run may write new `Apply` assignments. What holds only one member is part of its [`Category`].
 pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
+    check_update(view, &GateReport::of_view(view))
+}
+
+/// Like [`may_update`], given the report of the run's gate.
+fn check_update(view: RunView<'_>, gate: &GateReport<'_>) -> Result<(), WaitingOn> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
     // A catch-up has no steps and no gate. Its members wait for `paused` one by one, as `Category::Paused`.
     if !run.is_progressing() {
@@ -217,13 +225,13 @@ pub(crate) fn may_update(view: RunView<'_>) -> Result<(), WaitingOn> {
     {
         return Err(WaitingOn::RollbackBlocked { member: member.clone(), reason: reason.clone() });
     }
-    if let Some(failed) = GateEvaluation::find_failure(run, state, inputs) {
-        return Err(gate_reason(run, &failed, inputs.now));
+    if let Some(failure) = gate.failure() {
+        return Err(failure_reason(run, failure));
     }
     if let Some(moved) = &run.moved_tag {
         return Err(WaitingOn::TagMoved { moved: moved.clone() });
     }
-    check_gate_hold(view)?;
+    check_hold(gate.hold())?;
     members::check_rolled_back(view)
 }
 
@@ -240,31 +248,34 @@ pub(crate) fn check_removal(run: &Run, now: Timestamp) -> Result<(), WaitingOn> 
 
 /// Checks for evidence that stops a run in progress without rejecting it.
 pub(crate) fn check_gate_hold(view: RunView<'_>) -> Result<(), WaitingOn> {
-    match find_gate_hold(view.run, view.rollout.state, view.rollout.inputs) {
-        Some(HeldGate { hold, text, has_failures }) => Err(WaitingOn::GateHold { hold, text, has_failures }),
-        None => Ok(()),
-    }
+    check_hold(GateReport::of_view(view).hold())
+}
+
+fn check_hold(hold: Option<Hold<'_>>) -> Result<(), WaitingOn> {
+    let Some(hold) = hold else { return Ok(()) };
+    Err(WaitingOn::GateHold { hold: hold.kind, text: describe_hold(&hold), has_failures: hold.has_failures() })
 }
 
 /// Checks whether a run in progress may end its current phase: the updates of a step, its pause, or the soak. If only an
 /// approval is missing, the reason is [`WaitingOn::Approval`].
 pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
-    may_update(view)?;
+    let gate = GateReport::of_view(view);
+    check_update(view, &gate)?;
     members::check_preflights(view)?;
     may_enter_stage(run, state, inputs)?;
-    let gate = GateEvaluation::of(run, state, inputs);
     // These results precede the timer, so that a failure in the first minute of a long pause is not shown as a pause.
-    match &gate {
-        Some(gate) if gate.needs_retry => return Err(WaitingOn::CheckInconclusive { text: gate.text.clone() }),
-        Some(gate) if gate.failure().is_some() => return Err(gate_reason(run, gate, inputs.now)),
-        _ => {}
-    }
+    let pause = match gate.outcome() {
+        Outcome::Failed(failure) => return Err(failure_reason(run, failure)),
+        Outcome::InPause(pause) if pause.needs_retry => {
+            return Err(WaitingOn::CheckInconclusive { text: describe_pause(pause) });
+        }
+        Outcome::InPause(pause) => Some(pause),
+        Outcome::NoPause => None,
+    };
     // These read many records, so they wait for the end of the wave.
     if view.count(Category::Applying) + view.count(Category::Ready) == 0 {
-        if let Some(text) = find_stopped_member(run, state, inputs) {
-            return Err(WaitingOn::GateHold { hold: GateHold::TrafficDropped, text, has_failures: false });
-        }
+        check_hold(gate.hold_after_wave())?;
         members::check_baselines(view)?;
     }
     check_timer(view)?;
@@ -275,13 +286,17 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     if run.phase == RunPhase::Updating && run.pause_seconds() > 0 && run.stage().members > 0 {
         return Ok(());
     }
-    if let Some(text) = find_step_delay(run, state, inputs) {
-        return Err(WaitingOn::Gate { verdict: None, text, is_hold: false });
+    if let Some(delay) = gate.step_delay() {
+        return Err(WaitingOn::Gate { verdict: None, text: describe_step_delay(&delay), is_hold: false });
     }
-    match gate {
-        Some(gate) if !gate.passes() => {
-            let blocked = WaitingOn::for_policies(run, &find_blocked_jobs(run, state, inputs), &state.members, inputs);
-            return Err(blocked.unwrap_or_else(|| gate_reason(run, &gate, inputs.now)));
+    match pause {
+        Some(pause) if !pause.passes() => {
+            let blocked = WaitingOn::for_policies(run, &gate.blocked_jobs(), &state.members, inputs);
+            return Err(blocked.unwrap_or_else(|| WaitingOn::Gate {
+                verdict: pause.verdict,
+                text: describe_pause(pause),
+                is_hold: pause.is_hold(inputs.now),
+            }));
         }
         None if run.phase.clock().is_some() && mode_without_gate(run, &inputs.gates) == GateMode::Hold => {
             return Err(WaitingOn::GateUnconfigured);
@@ -299,7 +314,8 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
 /// Returns whether a run in progress waits for clusters whose users are hurt, so that a later revision may be the only way
 /// forward (rule 56). Unlike the checks above, this does not depend on whether that revision is about to start.
 pub(crate) fn may_need_fix(view: RunView<'_>) -> bool {
-    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let RunView { run, rollout: RolloutView { inputs, .. } } = view;
+    let gate = GateReport::of_view(view);
     let is_baseline_failing =
         |result| matches!(result, Err(WaitingOn::Delayed { delay, .. }) if delay.is_baseline_failing);
     let is_wave_done = view.count(Category::Applying) + view.count(Category::Ready) == 0;
@@ -312,9 +328,8 @@ pub(crate) fn may_need_fix(view: RunView<'_>) -> bool {
     is_baseline_failing(members::check_rolled_back(view))
         || (is_wave_done && is_baseline_failing(members::check_baselines(view)))
         || (is_wave_done && is_pause_over && is_baseline_failing(members::check_delayed(view)))
-        || check_gate_hold(view).is_err()
-        || (is_wave_done && find_stopped_member(run, state, inputs).is_some())
-        || GateEvaluation::of(run, state, inputs).is_some_and(|gate| gate.may_need_fix(inputs.now))
+        || (is_wave_done && gate.hold_after_wave().is_some())
+        || gate.may_need_fix()
 }
 
 /// Holds the revision of the run `id` during the rollback of an earlier one, and afterward if it was submitted before that
@@ -375,12 +390,11 @@ fn check_timer(view: RunView<'_>) -> Result<(), WaitingOn> {
     Err(WaitingOn::Pause { until, members, canary: first_pod_canary(run, view.rollout.state) })
 }
 
-/// Returns the waiting reason for a gate that has failed or whose timer has expired.
-fn gate_reason(run: &Run, gate: &GateEvaluation, now: Timestamp) -> WaitingOn {
+/// Returns the waiting reason for a gate that has failed.
+fn failure_reason(run: &Run, failure: &Failure<'_>) -> WaitingOn {
     // The status sees a measurement as soon as it arrives, which is before the decision that starts the rollback is committed.
-    if gate.failure().is_some() && run.rules.mode == RollbackMode::Automatic {
+    if run.rules.mode == RollbackMode::Automatic {
         return WaitingOn::Decision;
     }
-    let is_hold = gate.failure().is_some() || gate.is_hold(now);
-    WaitingOn::Gate { verdict: gate.verdict, text: gate.text.clone(), is_hold }
+    WaitingOn::Gate { verdict: Some(Verdict::Fail), text: describe_failure(failure), is_hold: true }
 }

@@ -20,7 +20,7 @@
 //! | `recovery`, `waiting`, `holds` | Adoption after a store loss, and what keeps a run from acting |
 //! | `action_checks`, `status` | Which user actions apply, and the status |
 //! | `decide` | The phases of a decision |
-//! | `lint`, `preview` | Invariant checks and dry runs |
+//! | `lint`, `release`, `preview` | Invariant checks, the gate without a hub, and dry runs |
 //!
 //! A file imports from the owning module, never from this root, and a type's methods are in the type's own module. Its imports
 //! therefore show all that it depends on, and `make verify` checks that they form no cycle.
@@ -49,24 +49,30 @@ mod planning;
 mod preview;
 mod progress;
 mod recovery;
+mod release;
 mod status;
 mod target;
 mod validate;
 mod waiting;
 
-pub use analysis::data_end::DataCheck;
-pub use analysis::delayed::Delay;
-pub use analysis::holds::GateHold;
-pub use analysis::live_images::{ImageLookup, image_lookups, unreached_images};
-pub use analysis::preflight::PreflightFinding;
-pub use analysis::request::data_checks::DataState;
-pub use analysis::request::{DueMeasurements, MeasurementRequest};
-pub use analysis::schedule::measurements_due;
-pub use analysis::{MissingSource, SourceKind, is_measured, needs_cleanup};
+pub use analysis::assess::hold::GateHold;
+pub use analysis::assess::preflight::PreflightFinding;
+pub use analysis::describe::delays::Delay;
+pub use analysis::describe::facts::describe_fact;
+pub use analysis::measure::data_end::DataState;
+pub use analysis::measure::requests::{has_request_counts, is_failed_rate};
+pub use analysis::probe::data_checks::DataCheck;
+pub use analysis::probe::due::{is_measured, measurements_due, needs_cleanup};
+pub use analysis::probe::images::{ImageLookup, image_lookups, unreached_images};
+pub use analysis::probe::old_version::{OldPeriod, OldVersionQuery, list_old_version_queries};
+pub use analysis::probe::request::{DueMeasurements, MeasurementRequest};
+pub use analysis::record::{check_data, measure_once, record_results};
+pub use analysis::rounds::{CompletedMeasurement, HistoryRound, build_rounds};
+pub use analysis::sources::{MissingSource, SourceKind};
 pub use common::*;
 pub use decide::{Decider, decide};
 pub use gate::*;
-pub use lint::{lint, lint_decision};
+pub use lint::{lint, lint_decision, lint_gates};
 pub use model::*;
 pub use persistent_map::{Map, MapEntry};
 pub use planning::claims::{Contender, live_targets, reserved_by_older};
@@ -82,12 +88,11 @@ pub use progress::reports::MemberProblem;
 pub use recovery::checkpoint::checkpoint_format;
 pub use recovery::hub::{detect_hub_restore, is_missing};
 pub use recovery::is_recovering;
+pub use release::{Judgment, Release, ReleasedCluster, Update};
 pub use status::alerts::{Alert, alerts};
 pub use status::changes::attribute_change;
-pub use status::charts::curve::{CompletedMeasurement, build_round};
-pub use status::charts::old_version::{OldPeriod, OldVersionQuery, list_old_version_queries};
-pub use status::charts::outlook::Outlook;
 pub use status::notifications::{NotificationEvent, NotifiedRun, RolloutNotification, notifications};
+pub use status::outlook::Outlook;
 pub use status::reason::waiting_on;
 pub use status::steps::{StepKind, StepPosition, StepSummary, list_remaining_rollbacks, list_steps};
 pub use status::{ConditionSummary, Summary, summarize};

@@ -7,6 +7,13 @@ use std::sync::Arc;
 
 use crds::{ActionKind, ActionOutcome, Intent, OnDrift, Revision, RolloutAssignmentSpec};
 
+use crate::analysis::assess::report::GateReport;
+use crate::analysis::assess::rollback::Rollback;
+use crate::analysis::describe::hold::describe_hold;
+use crate::analysis::describe::report::{
+    describe_isolation, describe_outcome, describe_rejection, describe_step_delay,
+};
+use crate::analysis::describe::window::describe_window_problem;
 use crate::common::{MemberName, format};
 use crate::model::{
     Claims, Command, Decision, History, Inputs, MAX_PAST_RUNS, MemberPhase, MemberRecord, NoOpCheck, RolloutState, Run,
@@ -323,4 +330,29 @@ fn lint_history(state: &RolloutState, violations: &mut Violations) {
         violations
             .require(Revision::of(payload) == *revision, || format!("payload {revision} does not match its hash"));
     }
+}
+
+/// Checks that the shortcut of each gate's report changes none of its answers. The cost grows with the fleet.
+pub fn lint_gates(state: &RolloutState, inputs: &Inputs) -> Vec<String> {
+    let differences = state.measured_runs().filter_map(|run| {
+        let answers = list_answers(&GateReport::of(run, state, inputs));
+        let expected = list_answers(&GateReport::without_shortcut(run, state, inputs));
+        (answers != expected)
+            .then(|| format!("the gate of run {} reports {answers:?} instead of {expected:?}", run.number))
+    });
+    differences.collect()
+}
+
+fn list_answers(report: &GateReport<'_>) -> [Option<String>; 5] {
+    let rollback = report.rollback().map(|rollback| match rollback {
+        Rollback::Run(rejection) => describe_rejection(&rejection),
+        Rollback::Members(retries) => describe_isolation(&retries),
+    });
+    [
+        describe_outcome(report.outcome()),
+        rollback,
+        report.hold().as_ref().map(describe_hold),
+        report.step_delay().as_ref().map(describe_step_delay),
+        report.window_failure().map(|failure| describe_window_problem(&failure.problem)),
+    ]
 }

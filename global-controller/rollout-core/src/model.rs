@@ -40,6 +40,7 @@ pub(crate) mod strategy;
 pub(crate) mod target;
 pub(crate) mod templates;
 pub(crate) mod variables;
+mod waiver;
 
 pub use actions::{ActionInfo, ActionLog, ActionMismatch, HandledAction, check_action_target};
 pub use alerts::{AlertKey, AlertKind, Alerts, RaisedAlert, Severity};
@@ -80,3 +81,4 @@ pub use target::{Target, TargetError};
 pub use templates::{
     AnalysisTemplate, AnalysisTemplates, Resolution, TemplateProblem, TemplateReferences, TemplateVersion,
 };
+pub(crate) use waiver::Waiver;

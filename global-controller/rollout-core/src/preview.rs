@@ -1,12 +1,9 @@
 //! Previews a rollout against the current fleet without changing anything.
 
 mod gate_queries;
-mod measurements;
-mod pauses;
 mod pod_canary;
 mod policies;
 mod preflight;
-mod running_version;
 pub(crate) mod transitions;
 mod variables;
 
@@ -19,8 +16,8 @@ use crds::{
     PlannedContent, PlannedGate, PlannedMetric, PlannedObject, PlannedStep, PlannedVariables,
 };
 
-use crate::analysis::missing_source;
-use crate::analysis::warnings::readiness_probe_warning;
+use crate::analysis::describe::warnings::readiness_probe_warning;
+use crate::analysis::sources::missing_source;
 use crate::common::{MemberName, Timestamp, format};
 use crate::decide::build_run::{build_run, protect};
 use crate::gate::{AlertRule, Metric, Rule};
@@ -421,10 +418,11 @@ impl Wave {
         let series_count = |metric: &Metric| if metric.is_per_member() { self.end } else { 1 };
         let planned_metric = |metric: &Metric| {
             // A duration has no request until there is a baseline.
-            let own = requests.iter().filter(|request| request.metric().is_some_and(|own| own.name == metric.name));
+            let own =
+                requests.iter().filter(|request| request.probe().is_some_and(|own| own.metric.name == metric.name));
             PlannedMetric {
                 name: metric.name.clone(),
-                member: own.clone().find_map(|request| request.key.member.as_ref()).map(ToString::to_string),
+                member: own.clone().find_map(|request| request.probe()?.key.member.as_ref()).map(ToString::to_string),
                 queries: own.flat_map(|request| &request.queries).map(|query| query.text.clone()).collect(),
                 condition: describe_criteria(&metric.rule)
                     + if metric.is_implied && metric.rule.is_success_rate() {
@@ -438,7 +436,10 @@ impl Wave {
         let alerts = gate.alerts.iter().map(planned_alerts);
         let series =
             gate.metrics.iter().map(|metric| series_count(metric) * self.run.workloads_of(metric, variant).len()).sum();
-        Some(PlannedGate { series, metrics: gate.metrics.iter().map(planned_metric).chain(alerts).collect() })
+        Some(PlannedGate {
+            series,
+            metrics: gate.metrics.iter().map(Arc::as_ref).map(planned_metric).chain(alerts).collect(),
+        })
     }
 }
 

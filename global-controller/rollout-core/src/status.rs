@@ -3,10 +3,10 @@
 mod actions;
 pub(crate) mod alerts;
 pub(crate) mod changes;
-pub(crate) mod charts;
 mod clusters;
 mod conditions;
 pub(crate) mod notifications;
+pub(crate) mod outlook;
 pub(crate) mod policies;
 pub(crate) mod reason;
 pub(crate) mod steps;
@@ -20,10 +20,12 @@ use crds::{
     Verdict, WaitingOnStatus, micro_time_from_millis,
 };
 
-use crate::analysis::gaps::list_gaps;
-use crate::analysis::warnings::gate_warnings;
-use crate::analysis::window::window_result;
-use crate::analysis::{GateEvaluation, mode_without_gate};
+use crate::analysis::assess::report::GateReport;
+use crate::analysis::describe::gaps::list_gaps;
+use crate::analysis::describe::report::describe_outcome;
+use crate::analysis::describe::warnings::gate_warnings;
+use crate::analysis::describe::window::describe_window_result;
+use crate::analysis::sources::mode_without_gate;
 use crate::common::{MemberName, RolloutName, RunNumber, StageName, Timestamp, format};
 use crate::gate::QueryEvidence;
 use crate::holds::rollback::incomplete_rollback;
@@ -79,8 +81,7 @@ pub fn summarize(state: &RolloutState, inputs: &Inputs) -> Summary {
     let waiting = reason::select_reason(rollout_view);
     let catch_up_hold =
         reason::catch_up_hold(rollout_view, waiting.as_ref()).or_else(|| Some(reason::earlier_hold(rollout_view)?.1));
-    let gates =
-        state.active_runs().filter_map(|run| Some((&run.revision, GateEvaluation::of(run, state, &inputs)?))).collect();
+    let gates = state.active_runs().map(|run| (&run.revision, GateReport::of(run, state, &inputs))).collect();
     let view = StatusView {
         members: MemberScan::of(state, &inputs),
         actions: AvailableActions::new(rollout_view, waiting.as_ref(), &gates),
@@ -100,8 +101,8 @@ struct StatusView<'a> {
     waiting: Option<WaitingOn>,
     /// The reason the catch-up or an earlier run is on hold, reported in addition to `waiting`.
     catch_up_hold: Option<WaitingOn>,
-    /// The evaluation of the gate of each run in progress.
-    gates: BTreeMap<&'a Revision, GateEvaluation>,
+    /// The gate's report for each run in progress.
+    gates: BTreeMap<&'a Revision, GateReport<'a>>,
     actions: AvailableActions<'a>,
 }
 
@@ -254,7 +255,7 @@ impl StatusView<'_> {
     fn waiting_with_queries(&self, waiting: &WaitingOn, run: Option<&Run>) -> WaitingOnStatus {
         let queries = match waiting {
             WaitingOn::Gate { verdict: Some(_), .. } => {
-                run.and_then(|run| self.gates.get(&run.revision)).map(|gate| gate.evidence.queries.clone())
+                run.and_then(|run| self.gates.get(&run.revision)).map(|gate| gate.outcome().queries().queries)
             }
             WaitingOn::DegradedAfterSuccess { .. } => self.gate_status().map(|gate| gate.queries),
             WaitingOn::Rollback { .. } | WaitingOn::NeedsRetry { .. } | WaitingOn::StageFailed { .. } => {
@@ -547,7 +548,9 @@ impl StatusView<'_> {
         let rollout = inputs.desired.rollout()?;
         // While v3 runs, the status shows its gate instead of the rollback window of v2.
         let has_succeeded = state.run().is_some_and(|run| run.is_accepted() && run.is_finished());
-        let window = if has_succeeded { window_result(state, inputs) } else { None };
+        let window =
+            GateReport::of_window(state, inputs).filter(|_| has_succeeded).map(|report| report.window_result());
+        let window = window.map(|result| (result.verdict(), describe_window_result(&result), result.queries()));
         let has_gate =
             window.is_some() || self.current_run().map_or(&rollout.pipeline, |run| &run.pipeline).longest_pause() > 0;
         let last_result = window.or_else(|| self.last_gate_result());
@@ -558,15 +561,16 @@ impl StatusView<'_> {
         if last_result.is_none() && is_unmeasured {
             return has_gate.then(|| self.unmeasured_gate_status());
         }
-        let evaluation =
-            state.run().filter(|run| run.is_progressing()).and_then(|run| self.gates.get(&run.revision).cloned());
+        let report = state.run().filter(|run| run.is_progressing()).and_then(|run| self.gates.get(&run.revision));
+        let outcome = report.map(GateReport::outcome);
+        let current =
+            outcome.and_then(|outcome| Some((outcome.verdict(), describe_outcome(outcome)?, outcome.queries())));
         let schedule_message = "Each updated cluster is measured from the time it is healthy";
-        let (verdict, message, evidence) = match (evaluation, last_result) {
-            (Some(evaluation), _) => (evaluation.verdict, evaluation.text, evaluation.evidence),
-            (None, Some(last_result)) => last_result,
+        let (verdict, message, evidence) = match current.or(last_result) {
+            Some(result) => result,
             // No more measurements will be taken.
-            (None, None) if state.run().is_some_and(Run::is_finished) => return None,
-            (None, None) => (None, schedule_message.to_owned(), QueryEvidence::default()),
+            None if state.run().is_some_and(Run::is_finished) => return None,
+            None => (None, schedule_message.to_owned(), QueryEvidence::default()),
         };
         (has_gate || verdict.is_some()).then(|| GateStatus {
             mode: None,
@@ -574,7 +578,7 @@ impl StatusView<'_> {
             message: format::truncate_middle(&format::capitalize(&message), MAX_GATE_MESSAGE_CHARS),
             queries: evidence.queries,
             measured_at: (evidence.at > Timestamp::EPOCH).then(|| micro_time_from_millis(evidence.at.as_millis())),
-            warnings: state.run().map(|run| gate_warnings(run, &inputs.samples, inputs)).unwrap_or_default(),
+            warnings: state.run().map(|run| gate_warnings(run, inputs)).unwrap_or_default(),
         })
     }
 

@@ -14,9 +14,10 @@ use std::collections::BTreeMap;
 
 use crds::{EndedBy, PlanResponse, PodCanaryStatus, Reason, Revision, Verdict, WaitingOnStatus};
 
-use crate::analysis::delayed::Delay;
-use crate::analysis::holds::GateHold;
-use crate::analysis::{MissingSource, PreflightFinding};
+use crate::analysis::assess::hold::GateHold;
+use crate::analysis::assess::preflight::PreflightFinding;
+use crate::analysis::describe::delays::Delay;
+use crate::analysis::sources::MissingSource;
 use crate::common::{
     Diagnosis, MemberName, RolloutName, RunNumber, ShortList, StageName, TimeDelta, Timestamp, format,
 };
@@ -569,20 +570,14 @@ impl WaitingOn {
             Self::Gate { verdict: Some(Verdict::Inconclusive), .. } | Self::CheckInconclusive { .. } => {
                 Reason::GateInconclusive
             }
-            Self::Gate { verdict: Some(Verdict::NoData), .. } | Self::GateHold { hold: GateHold::NoData, .. } => {
-                Reason::GateNoData
-            }
+            Self::Gate { verdict: Some(Verdict::NoData), .. } => Reason::GateNoData,
             Self::Preflight { finding: PreflightFinding::SourceUnreachable, .. } => Reason::SourceUnreachable,
             Self::Preflight { finding: PreflightFinding::QueryRejected, .. } => Reason::QueryRejected,
             Self::Preflight { finding: PreflightFinding::PlaceholderUnresolved, .. } => Reason::PlaceholderUnresolved,
             Self::Preflight { finding: PreflightFinding::NoRequestMetrics, .. } => Reason::NoRequestMetrics,
             Self::Preflight { finding: PreflightFinding::PodCanaryUnsupported, .. }
             | Self::FullUpdateApproval { .. } => Reason::PodCanaryUnsupported,
-            Self::GateHold { hold: GateHold::UnchangedFailing, .. } => Reason::UnchangedClustersFailing,
-            Self::GateHold { hold: GateHold::PodCanaryNoTraffic, .. } => Reason::PodCanaryNoTraffic,
-            Self::GateHold { hold: GateHold::TrafficDropped, .. } => Reason::TrafficDropped,
-            Self::GateHold { hold: GateHold::SlowerThanBaseline, .. } => Reason::SlowerThanBaseline,
-            Self::GateHold { hold: GateHold::EarlierStageFailing, .. } => Reason::EarlierStageFailing,
+            Self::GateHold { hold, .. } => hold.reason(),
             Self::Decision => Reason::Decision,
         }
     }

@@ -9,13 +9,13 @@ use std::time::Duration;
 use crds::{ProviderQuery, QueryResult, Verdict};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use rollout_core::{ImageLookup, image_lookups};
+use rollout_core::{ImageLookup, LiveImages, image_lookups};
 use store::TermFence;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::facts::{fact_ops, write_facts};
 use super::providers::Measurer;
-use super::samples::{sample_ops, write_samples};
 use crate::common::clock;
 
 /// The time between searches for rollouts with such members.
@@ -80,21 +80,22 @@ async fn ask_members(
         let _permit = permits.acquire().await;
         let answers = join_all(batch.iter().map(|lookup| ask_member(measurer, &tenant, lookup))).await;
         let answered = batch.iter().zip(answers);
-        let samples: Vec<_> = answered
-            .filter_map(|(lookup, images)| lookup.record(&images?, &snapshot.state, &snapshot.inputs))
-            .collect();
+        let facts: Vec<_> =
+            answered.filter_map(|(lookup, images)| lookup.record(images?, &snapshot.inputs.evidence)).collect();
         // The next pass repeats a write that fails.
-        write_samples(&caches.mirror, &measurer.store, term_fence, &uid, sample_ops(&uid, &samples, &[])).await;
+        write_facts(&caches.mirror, &measurer.store, term_fence, &uid, fact_ops(&uid, &facts, &[])).await;
     }
     let count = u32::try_from(lookups.len()).unwrap_or(u32::MAX);
     (uid, REFRESH_INTERVAL + REFRESH_PER_MEMBER * count)
 }
 
-async fn ask_member(measurer: &Measurer, tenant: &str, lookup: &ImageLookup) -> Option<String> {
+async fn ask_member(measurer: &Measurer, tenant: &str, lookup: &ImageLookup) -> Option<LiveImages> {
     let queries = vec![ProviderQuery::Images(Box::new(lookup.workload.clone()))];
     let results = measurer.agent_queries(tenant).send(&lookup.member, queries, clock::now()).await;
     match results.ok()?.pop()? {
-        QueryResult::Finished(Verdict::Pass, images) if images.len() <= MAX_ANSWER_BYTES => Some(images),
+        QueryResult::Finished(Verdict::Pass, images) if images.len() <= MAX_ANSWER_BYTES => {
+            Some(LiveImages { images: serde_json::from_str(&images).ok()? })
+        }
         _ => None,
     }
 }

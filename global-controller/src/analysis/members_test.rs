@@ -22,9 +22,10 @@ async fn replica_with_agents(flags: [Option<bool>; 2]) -> TestReplica {
 /// Returns the results by metric and then by member. `agents` lists (member, the values that its agent responds with).
 async fn collect_results(replica: &TestReplica, agents: &[(&str, &[f64])]) -> Vec<QueryResult> {
     let mut due = due_measurements(replica).requests;
-    due.sort_by_key(|request| request.key.clone());
+    due.sort_by_key(rollout_core::MeasurementRequest::key);
+    let keys: Vec<_> = due.iter().map(rollout_core::MeasurementRequest::key).collect();
     let requests: Vec<_> =
-        due.iter().map(|request| (request.key.member.as_deref().unwrap(), &request.queries[0])).collect();
+        due.iter().zip(&keys).map(|(request, key)| (key.member().unwrap().as_str(), &request.queries[0])).collect();
     let streams: Vec<_> = agents.iter().map(|(member, _)| replica.caches.streams.subscribe(member)).collect();
     let responding = async {
         for ((member, values), stream) in agents.iter().zip(&streams) {

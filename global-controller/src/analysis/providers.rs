@@ -6,7 +6,7 @@ use std::sync::Arc;
 use analysis_provider::Provider as _;
 use crds::{Check, CheckSpec, QueryResult};
 use futures::future::join_all;
-use rollout_core::{DataState, MeasurementRequest, Query, QueryTarget, Sample, SampleKey, Timestamp};
+use rollout_core::{DataState, Fact, MeasurementRequest, Query, QueryTarget, Timestamp, check_data};
 use store::Store;
 
 use super::members::AgentQueries;
@@ -40,7 +40,7 @@ pub(crate) struct PartialResults {
     /// One result for each query of each of them.
     pub results: Vec<Vec<QueryResult>>,
     /// Where the data ends, for the members on which it is late or has just caught up.
-    pub data_ends: Vec<(SampleKey, Sample)>,
+    pub data_ends: Vec<Fact>,
 }
 
 /// Runs the requests whose data has reached their evaluation time (rule 95). All requests have the same rollout.
@@ -57,14 +57,15 @@ pub(crate) async fn run_ready_requests(
     let mut unavailable = Vec::new();
     for mut request in requests {
         let results: Vec<_> = checked.by_ref().take(request.data_checks.len()).collect();
-        match request.check_data(&results, &mut answered.data_ends) {
+        match check_data(&mut request, &results, &mut answered.data_ends) {
             DataState::Ready => answered.requests.push(request),
             DataState::Late => {}
             DataState::Unavailable(outage) => unavailable.push((request, outage)),
         }
     }
     // A success rate and its duration have the same check, and a transaction may write a key only once.
-    answered.data_ends = BTreeMap::from_iter(answered.data_ends).into_iter().collect();
+    answered.data_ends.sort_by_cached_key(Fact::key);
+    answered.data_ends.dedup_by_key(|fact| fact.key());
     answered.results = run_requests(measurer, tenant, &answered.requests).await;
     for (request, outage) in unavailable {
         answered.results.push(vec![outage; request.queries.len()]);

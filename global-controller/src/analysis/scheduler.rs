@@ -11,8 +11,8 @@ use std::time::Duration;
 use crds::QueryResult;
 
 use rollout_core::{
-    CompletedMeasurement, DueMeasurements, Measurement, MeasurementRequest, QueryTarget, RunNumber, Sample, SampleKey,
-    Samples, TimeDelta, Timestamp, build_round, measurements_due,
+    CompletedMeasurement, DueMeasurements, Fact, FactKey, MeasurementRequest, QueryTarget, RunNumber, TimeDelta,
+    Timestamp, build_rounds, describe_fact, has_request_counts, is_failed_rate, measurements_due, record_results,
 };
 use store::{Op, TermFence};
 use tokio::task::{Id, JoinError, JoinSet};
@@ -20,9 +20,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
+use super::facts::{WriteOutcome, fact_ops, write_facts};
 use super::providers::{Measurer, PartialResults, run_ready_requests, run_requests};
 use super::queue::{Lane, Round, RoundQueue};
-use super::samples::{WriteOutcome, sample_ops, write_samples};
 use super::{live_images, members};
 use crate::cache::bus::{DirtySet, Notification};
 
@@ -153,7 +153,7 @@ impl RoundScheduler {
             let mirror = self.measurer.caches.mirror.read();
             mirror.rollout(uid).is_some_and(|stored| {
                 rollout_core::is_measured(&stored.state)
-                    || rollout_core::needs_cleanup(&stored.state, &mirror.samples(uid))
+                    || rollout_core::needs_cleanup(&stored.state, &mirror.evidence(uid))
             })
         };
         let (open, closed): (Vec<String>, Vec<String>) = uids.into_iter().partition(is_measured);
@@ -247,78 +247,48 @@ async fn run_round(measurer: Arc<Measurer>, term_fence: TermFence, uid: String, 
     let started = std::time::Instant::now();
     let DueMeasurements { requests: due_requests, mut obsolete, .. } = due;
     let tenant = find_tenant(&measurer, &uid);
-    let (samples, history_ops) = measure(&measurer, &tenant, &uid, due_requests).await;
+    let (facts, history_ops) = measure(&measurer, &tenant, &uid, due_requests).await;
     // Data that was on time at the start of the round may have turned out to be late.
-    let measured: BTreeSet<&SampleKey> = samples.iter().map(|(key, _)| key).collect();
+    let measured: BTreeSet<FactKey> = facts.iter().map(Fact::key).collect();
     obsolete.retain(|key| !measured.contains(key));
-    let operations = history_ops.into_iter().chain(sample_ops(&uid, &samples, &obsolete)).collect();
-    let outcome = write_samples(&measurer.caches.mirror, &measurer.store, term_fence, &uid, operations).await;
+    let operations = history_ops.into_iter().chain(fact_ops(&uid, &facts, &obsolete)).collect();
+    let outcome = write_facts(&measurer.caches.mirror, &measurer.store, term_fence, &uid, operations).await;
     let label = if outcome == WriteOutcome::Written { "ok" } else { "error" };
     measurer.metrics.observe("measure", label, started);
     outcome
 }
 
-/// Returns the samples, and the operations that add the measurements to the history.
-async fn measure(
-    measurer: &Measurer,
-    tenant: &str,
-    uid: &str,
-    due_requests: Vec<MeasurementRequest>,
-) -> (Vec<(SampleKey, Sample)>, Vec<Op>) {
-    let previous_samples = measurer.caches.mirror.read().samples(uid);
-    let mut all_samples = Vec::new();
-    let mut requests = Vec::new();
-    for request in due_requests {
-        match &request.range_violation {
-            Some(reason) => {
-                all_samples.push(request.record_measurement(&previous_samples, &Measurement::inconclusive(reason)));
-            }
-            None => requests.push(request),
-        }
-    }
-    let PartialResults { mut requests, mut results, data_ends } = run_ready_requests(measurer, tenant, requests).await;
-    all_samples.extend(data_ends);
+/// Returns the facts, and the operations that add the measurements to the history.
+async fn measure(measurer: &Measurer, tenant: &str, uid: &str, due: Vec<MeasurementRequest>) -> (Vec<Fact>, Vec<Op>) {
+    let before = measurer.caches.mirror.read().evidence(uid);
+    let (refused, allowed): (Vec<_>, Vec<_>) = due.into_iter().partition(|request| request.range_violation.is_some());
+    let PartialResults { mut requests, mut results, data_ends } = run_ready_requests(measurer, tenant, allowed).await;
     confirm_failed_rates(measurer, tenant, &requests, &mut results).await;
     // A preflight expires, so a slow round must not use up its lifetime.
     for request in requests.iter_mut().filter(|request| request.is_preflight()) {
         request.at = clock::now() - request.lag;
     }
-    let samples: Vec<_> = requests
-        .iter()
-        .zip(&results)
-        .map(|(request, results)| request.record_results(&previous_samples, results))
-        .collect();
-    let completed = requests.iter().zip(&results).zip(&samples);
-    let mut completed: Vec<_> = completed
-        .map(|((request, results), sample)| CompletedMeasurement { request, results, sample: sample.as_ref() })
-        .collect();
-    // Several runs and stages are measured together, and each has its own history.
-    let history_of = |one: &CompletedMeasurement<'_>| (one.request.gate.run, one.request.stage.clone());
-    completed.sort_by_cached_key(history_of);
-    let history_ops: Vec<Op> = completed
-        .chunk_by(|left, right| history_of(left) == history_of(right))
-        .flat_map(|of_stage| round_ops(uid, of_stage, &previous_samples))
-        .collect();
-    all_samples.extend(samples.into_iter().flatten());
-    let now = clock::now();
-    for (key, sample) in &mut all_samples {
-        sample.delay_seconds = u32::try_from(now.saturating_since(sample.at).as_secs()).unwrap_or(u32::MAX);
-        tracing::debug!(uid, series = %key, verdict = sample.verdict.as_str(), found = sample.detail, "measured");
+    let answered = requests.iter().zip(&results);
+    let measured: Vec<_> =
+        answered.clone().map(|(request, results)| record_results(request, &before, results)).collect();
+    let completed = answered.zip(&measured);
+    let completed =
+        completed.map(|((request, results), fact)| CompletedMeasurement { request, results, fact: fact.as_ref() });
+    let mut history_ops = Vec::new();
+    for round in build_rounds(&completed.collect::<Vec<_>>(), &before) {
+        match history::record_round(uid, &round) {
+            Ok(operations) => history_ops.extend(operations),
+            Err(error) => tracing::error!(uid, %error, "failed to encode a measurement round"),
+        }
     }
-    (all_samples, history_ops)
-}
-
-/// Returns the operations that add the measurements of one stage to the history of its run.
-fn round_ops(uid: &str, completed: &[CompletedMeasurement<'_>], previous_samples: &Samples) -> Vec<Op> {
-    let Some(round) = build_round(completed) else { return Vec::new() };
-    // A check that runs once has only this round, so it decides how long the round is kept.
-    let recorded = completed
-        .iter()
-        .filter_map(CompletedMeasurement::recorded_sample)
-        .min_by_key(|(_, sample)| sample.check.is_none());
-    history::record_round(uid, &round, previous_samples, recorded.map_or(&[], std::slice::from_ref))
-        .inspect_err(|error| tracing::error!(uid, %error, "failed to encode a measurement round"))
-        .unwrap_or_default()
+    let mut facts: Vec<_> = refused.iter().filter_map(|request| record_results(request, &before, &[])).collect();
+    facts.extend(data_ends.into_iter().chain(measured.into_iter().flatten()));
+    let now = clock::now();
+    for fact in &mut facts {
+        fact.set_received_at(now);
+        tracing::debug!(uid, found = describe_fact(fact), "measured");
+    }
+    (facts, history_ops)
 }
 
 /// Repeats the queries of failed success rates until their results stop changing, at most twice.
@@ -332,14 +302,13 @@ async fn confirm_failed_rates(
     results: &mut [Vec<QueryResult>],
 ) {
     let mut unconfirmed: Vec<_> =
-        requests.iter().zip(results).filter(|(request, results)| request.is_failed_rate(results)).collect();
+        requests.iter().zip(results).filter(|(request, results)| is_failed_rate(request, results)).collect();
     for _ in 0..2 {
         let repeated: Vec<_> = unconfirmed.iter().map(|(request, _)| (*request).clone()).collect();
         let mut new_results = run_requests(measurer, tenant, &repeated).await.into_iter();
-        unconfirmed.retain_mut(|(_, results)| {
+        unconfirmed.retain_mut(|(request, results)| {
             // An outage does not cancel a failure.
-            let has_value = |result: &QueryResult| matches!(result, QueryResult::Values(values) if !values.is_empty());
-            let new = new_results.next().filter(|new| new.iter().take(2).all(has_value) && new != *results);
+            let new = new_results.next().filter(|new| has_request_counts(request, new) && new != *results);
             new.map(|new| **results = new).is_some()
         });
     }

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use crds::Verdict;
-use rollout_core::{QueryTarget, TimeDelta, Timestamp};
+use rollout_core::{Evidence, QueryTarget, Sample, SeriesKey, SeriesName, TimeDelta, Timestamp};
 
 use super::*;
 use crate::common::keys;
@@ -48,16 +48,17 @@ async fn verdicts(replica: &TestReplica) -> Vec<Verdict> {
 }
 
 /// Returns a sample that the gate would write, with its key.
-fn sample(replica: &TestReplica) -> (SampleKey, Sample) {
-    due_measurements(replica).requests[0]
-        .record_measurement(&rollout_core::Samples::new(), &Measurement::inconclusive("none"))
+fn sample(replica: &TestReplica) -> (SeriesKey, Sample) {
+    let fact = record_results(&due_measurements(replica).requests[0], &Evidence::default(), &[]);
+    let Some(Fact::Series(key, sample)) = fact else { panic!("{fact:?} is no sample") };
+    (key, sample)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_23_new_leader_measures_open_gate_per_member() {
     let (replica, stop) = (replica_with_two_members().await, CancellationToken::new());
     let measuring = tokio::spawn(run(replica.measurer(), replica.fence, stop.clone()));
-    wait_until("samples", || !replica.caches.mirror.read().samples("u").is_empty()).await;
+    wait_until("samples", || !replica.caches.mirror.read().evidence("u").series.is_empty()).await;
     assert_eq!(verdicts(&replica).await, [Verdict::Pass, Verdict::Fail]);
     stop.cancel();
     measuring.await.unwrap();
@@ -102,7 +103,7 @@ async fn rule_27_round_waits_once_for_a_busy_source_and_is_evaluated_when_it_sta
     scheduler.start_rounds(BTreeSet::new());
     scheduler.tasks.join_next().await.unwrap().unwrap();
     assert_eq!(verdicts(&replica).await, [Verdict::Pass, Verdict::Fail]);
-    assert!(replica.caches.mirror.read().samples("u").values().all(|sample| sample.at > queued_at));
+    assert!(replica.caches.mirror.read().evidence("u").series.values().all(|sample| sample.at > queued_at));
     replica.close().await;
 }
 
@@ -160,8 +161,10 @@ async fn default_gate_counts_the_requests_of_all_members_once_even_if_one_fails(
     run_one_round(&replica, due_measurements(&replica)).await;
     let counts: Vec<_> = prometheus.queries().into_iter().filter(|query| query.contains(" unless ")).collect();
     assert_eq!(counts.len(), 1, "{counts:?}");
-    let samples = replica.caches.mirror.read().samples("u");
-    let sample_of = |member: &str| &samples[&SampleKey::new(rollout_core::SUCCESS_RATE, Some(&member.into()))];
+    let samples = replica.caches.mirror.read().evidence("u").series;
+    let sample_of = |member: &str| {
+        &samples[&SeriesKey::new(SeriesName::new(rollout_core::SUCCESS_RATE, None), Some(&member.into()))]
+    };
     let verdicts = ["m000", "m001", "m002"].map(|member| sample_of(member).verdict);
     assert_eq!(verdicts, [Verdict::Pass, Verdict::Fail, Verdict::NoData]);
     let shown = &sample_of("m001").queries;
@@ -211,10 +214,10 @@ async fn obsolete_sample_is_deleted_when_nothing_is_due() {
     let (key, sample) = sample(&replica);
     run_one_round(&replica, due_measurements(&replica)).await;
     replica
-        .write(sample_ops(
+        .write(fact_ops(
             "u",
-            &[(
-                SampleKey { metric: "removed".to_owned(), ..key },
+            &[Fact::Series(
+                SeriesKey { name: SeriesName::new("removed", None), ..key },
                 Sample { history: rollout_core::SeriesHistory::default().into(), ..sample },
             )],
             &[],
@@ -263,7 +266,7 @@ async fn panicking_gate_is_retried_after_delay() {
     let replica = replica_with_two_members().await;
     let (key, sample) = sample(&replica);
     // The time of the next measurement overflows.
-    replica.write(sample_ops("u", &[(key, Sample { at: Timestamp::MAX, ..sample })], &[])).await;
+    replica.write(fact_ops("u", &[Fact::Series(key, Sample { at: Timestamp::MAX, ..sample })], &[])).await;
     let (mut scheduler, started_at) = (scheduler(&replica), clock::now());
     scheduler.next_due_at.insert("u".to_owned(), started_at);
     scheduler.start_rounds(uids());

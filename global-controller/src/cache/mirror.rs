@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use rollout_core::{
-    Map, MemberMap, ReceivedAlerts, RetainedRejections, RetainedStates, RolloutState, RunHistoryEntry, RunNumber,
-    Sample, SampleKey, Samples, Timestamp,
+    Evidence, Fact, FactKey, Map, MemberMap, ReceivedAlerts, RetainedRejections, RetainedStates, RolloutState,
+    RunHistoryEntry, RunNumber, Timestamp,
 };
 use serde::de::DeserializeOwned;
 use store::KeyChange;
@@ -135,8 +135,8 @@ pub(crate) struct Mirror {
     pub retained: RetainedStates,
     /// What deleted rollouts have rejected.
     pub rejections: RetainedRejections,
-    /// Samples by rollout UID.
-    samples: BTreeMap<String, Samples>,
+    /// What the gates have measured, by rollout UID.
+    evidence: BTreeMap<String, Evidence>,
     /// The alerts received from Alertmanagers.
     alerts: ReceivedAlerts,
     /// The undelivered messages for webhooks and Slack, by store key.
@@ -293,9 +293,9 @@ impl Mirror {
         self.artifact_keys.range(prefix.clone()..).take_while(|key| key.starts_with(&prefix)).cloned().collect()
     }
 
-    /// Returns the samples of a rollout.
-    pub fn samples(&self, uid: &str) -> Samples {
-        self.samples.get(uid).cloned().unwrap_or_default()
+    /// Returns what the gates of a rollout have measured.
+    pub fn evidence(&self, uid: &str) -> Evidence {
+        self.evidence.get(uid).cloned().unwrap_or_default()
     }
 
     /// Returns the alerts received from Alertmanagers.
@@ -385,7 +385,7 @@ impl Mirror {
                 self.rejections.set(uid, change.decode());
                 Vec::new()
             }
-            Some(Key::Sample { uid, key: series }) => self.apply_sample(uid, series, change.decode()),
+            Some(Key::Fact { uid, key }) => self.apply_fact(uid, &key, change.decode_fact(&key)),
             Some(Key::Alert { fingerprint }) => self.apply_alert(fingerprint, change.decode()),
             Some(Key::Outbox) => {
                 set_shared(&mut self.outbox, key, change.decode());
@@ -433,14 +433,14 @@ impl Mirror {
         if is_same { Vec::new() } else { vec![Notification::Everything] }
     }
 
-    fn apply_sample(&mut self, uid: &str, series: SampleKey, sample: Option<Sample>) -> Vec<Notification> {
-        let samples = self.samples.entry(uid.to_owned()).or_default();
-        match sample {
-            Some(sample) => samples.insert(series, sample),
-            None => drop(samples.remove(&series)),
+    fn apply_fact(&mut self, uid: &str, key: &FactKey, fact: Option<Fact>) -> Vec<Notification> {
+        let evidence = self.evidence.entry(uid.to_owned()).or_default();
+        match fact {
+            Some(fact) => evidence.insert(fact),
+            None => drop(evidence.remove(key)),
         }
-        if samples.is_empty() {
-            self.samples.remove(uid);
+        if evidence.is_empty() {
+            self.evidence.remove(uid);
         }
         rollout_changed(uid)
     }

@@ -106,7 +106,7 @@ impl Caches {
                 ..Claims::default()
             },
             actions,
-            samples: mirror.samples(uid),
+            evidence: mirror.evidence(uid),
             alerts: if state.watches_alerts() { mirror.alerts().clone() } else { ReceivedAlerts::new() },
             gates,
             batch_size: rollout_core::MIN_BATCH_SIZE,

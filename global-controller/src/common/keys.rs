@@ -27,7 +27,7 @@
 //! | `claims/<uid>` | `ClaimsRecord`: the objects that the rollout may change, by member |
 //! | `retained/<uid>/<member>` | `RetainedState`: the previous state that a deleted rollout left |
 //! | `rejections/<uid>` | `Rejections`: the quarantine and the failures that a deleted rollout left |
-//! | `samples/<uid>/<metric>/<member>` | `Sample` of a metric |
+//! | `samples/<uid>/<fact>/<member>` | `Fact` of a gate, under the text of its `FactKey` |
 //! | `alerts/<fingerprint>` | an alert received from an Alertmanager, or under `lost-<time>` the record of dropped alerts |
 //! | `outbox/<uid>/<number>` | `OutboxRecord`: the undelivered notifications of a decision |
 //! | `journal/…` | the history; `journal-files/…` and `journal-ends/…` are the store's indexes of it |
@@ -35,10 +35,10 @@
 //!
 //! The generation of an assignment's fence is the store revision at which the assignment's key last changed.
 //!
-//! A sample key has `-` in place of the member if the metric is measured once for all members.
+//! The key of a fact has `-` in place of the member if the metric is measured once for all members.
 
 use crds::Revision;
-use rollout_core::{MemberName, SampleKey};
+use rollout_core::{FactKey, MemberName};
 
 /// The key of the format number.
 pub(crate) const FORMAT: &str = "meta/format";
@@ -97,7 +97,7 @@ pub(crate) enum Key<'a> {
     Claims { uid: &'a str },
     Retained { uid: &'a str, member: &'a str },
     Rejections { uid: &'a str },
-    Sample { uid: &'a str, key: SampleKey },
+    Fact { uid: &'a str, key: FactKey },
     Alert { fingerprint: &'a str },
     Outbox,
     Decision { uid: &'a str, number: u64 },
@@ -148,9 +148,9 @@ impl<'a> Key<'a> {
             ["claims", uid] => Self::Claims { uid },
             ["retained", uid, member] => Self::Retained { uid, member },
             ["rejections", uid] => Self::Rejections { uid },
-            ["samples", uid, metric, member] => {
+            ["samples", uid, fact, member] => {
                 let member = (*member != NO_MEMBER).then(|| MemberName::from(*member));
-                Self::Sample { uid, key: SampleKey::new(metric, member.as_ref()) }
+                Self::Fact { uid, key: FactKey::decode(fact, member)? }
             }
             ["alerts", fingerprint] => Self::Alert { fingerprint },
             ["outbox", _, _] => Self::Outbox,
@@ -252,8 +252,8 @@ pub(crate) fn samples_of(uid: &str) -> String {
     format!("samples/{uid}/")
 }
 
-pub(crate) fn sample(uid: &str, key: &SampleKey) -> String {
-    format!("samples/{uid}/{}/{}", key.metric, key.member.as_deref().unwrap_or(NO_MEMBER))
+pub(crate) fn fact(uid: &str, key: &FactKey) -> String {
+    format!("samples/{uid}/{}/{}", key.encode(), key.member().map_or(NO_MEMBER, MemberName::as_str))
 }
 
 pub(crate) fn alert(fingerprint: &str) -> String {
@@ -276,8 +276,9 @@ pub(crate) fn decision(uid: &str, number: u64) -> String {
 mod tests {
     use super::*;
 
-    fn metric_key(member: Option<&str>) -> SampleKey {
-        SampleKey { metric: "success-rate".to_owned(), member: member.map(MemberName::from) }
+    fn metric_key(member: Option<&str>) -> FactKey {
+        let name = rollout_core::SeriesName::new("success-rate", None);
+        FactKey::Series(rollout_core::SeriesKey::new(name, member.map(MemberName::from).as_ref()))
     }
 
     #[test]
@@ -304,8 +305,8 @@ mod tests {
             (info("m"), Key::Info { member: "m" }),
             (reachability("m"), Key::Reachability { member: "m" }),
             (claims("u"), Key::Claims { uid: "u" }),
-            (sample("u", &metric_key(Some("m"))), Key::Sample { uid: "u", key: metric_key(Some("m")) }),
-            (sample("u", &metric_key(None)), Key::Sample { uid: "u", key: metric_key(None) }),
+            (fact("u", &metric_key(Some("m"))), Key::Fact { uid: "u", key: metric_key(Some("m")) }),
+            (fact("u", &metric_key(None)), Key::Fact { uid: "u", key: metric_key(None) }),
             (retained("u", "m"), Key::Retained { uid: "u", member: "m" }),
             (alert("7a"), Key::Alert { fingerprint: "7a" }),
             (outbox("u", 7), Key::Outbox),

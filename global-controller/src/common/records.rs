@@ -11,8 +11,8 @@ use bytes::Bytes;
 use crds::{Content, DecisionRecord, EarlierRun, Fence, Reason, RecordedEvent, Revision, RevisionInfo};
 use mtls::{Peer, Role};
 use rollout_core::{
-    Claim, ClaimTable, Command, Decision, Event, Header, History, MemberClaims, MemberName, RolloutNotification,
-    RolloutState, Run, RunId, RunNumber, Target, Timestamp,
+    Claim, ClaimTable, Command, Decision, Event, Fact, FactKey, Header, History, MemberClaims, MemberName,
+    RolloutNotification, RolloutState, Run, RunId, RunNumber, Target, Timestamp,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use store::{Op, Precondition};
@@ -481,9 +481,18 @@ pub(crate) fn unchanged(key: String, revision: Option<u64>) -> Precondition {
 
 /// Parses a record of the current or an earlier format.
 pub(crate) fn parse<T: DeserializeOwned>(key: &str, value: &[u8]) -> Result<T, serde_json::Error> {
+    parse_with(key, value, |json| serde_json::from_str(json))
+}
+
+/// Like [`parse`], for the fact of a gate. Its key determines its type.
+pub(crate) fn parse_fact(key: &str, fact: &FactKey, value: &[u8]) -> Result<Fact, serde_json::Error> {
+    parse_with(key, value, |json| Fact::from_json(fact.clone(), json))
+}
+
+fn parse_with<T>(key: &str, value: &[u8], read: impl FnOnce(&str) -> serde_json::Result<T>) -> serde_json::Result<T> {
     let json = to_json(value);
     let json = std::str::from_utf8(&json).map_err(serde::de::Error::custom)?;
-    serde_json::from_str(&migrations::migrate(key, json))
+    read(&migrations::migrate(key, json))
 }
 
 /// Like [`parse`], but logs the error. `None` means that the record is unreadable, and never that it is absent.

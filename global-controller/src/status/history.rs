@@ -15,8 +15,8 @@
 pub(crate) mod changes;
 pub(crate) mod read;
 
-use crds::{DecisionRecord, MeasurementRound, Payload, RunOutcome, RunRecord};
-use rollout_core::{RolloutState, RunHistoryEntry, RunNumber, Sample, SampleKey, Samples, TimeDelta, Timestamp};
+use crds::{DecisionRecord, Payload, RunOutcome, RunRecord};
+use rollout_core::{HistoryRound, RolloutState, RunHistoryEntry, RunNumber, TimeDelta, Timestamp};
 use store::{JournalPartition, Op, Retention};
 
 pub(crate) use read::{is_incomplete, list_runs, older_decisions, recent_decisions, run_details, to_api_run};
@@ -136,16 +136,11 @@ pub(crate) fn record_decision(uid: &str, record: &DecisionRecord) -> Result<Vec<
 /// long-term.
 pub(crate) fn record_round(
     uid: &str,
-    round: &MeasurementRound,
-    previous_samples: &Samples,
-    samples: &[(SampleKey, Sample)],
+    HistoryRound { run, round, previous_at }: &HistoryRound,
 ) -> Result<Vec<Op>, serde_json::Error> {
-    let Some((key, sample)) = samples.first() else { return Ok(Vec::new()) };
     let minute = |at: Timestamp| at.as_secs().div_euclid(MINUTE.as_secs());
-    let previous_sample = previous_samples.get(key).filter(|previous_sample| previous_sample.gate == sample.gate);
-    let is_first_of_minute =
-        previous_sample.is_none_or(|previous_sample| minute(previous_sample.at) != minute(sample.at));
-    let name = rounds_partition(uid, sample.gate.run.get());
+    let is_first_of_minute = previous_at.is_none_or(|at| minute(at) != minute(Timestamp::from_millis(round.at)));
+    let name = rounds_partition(uid, run.get());
     let record_name = format!("round-{}", round.stage);
     let put = |retention| {
         records::put(
@@ -155,7 +150,7 @@ pub(crate) fn record_round(
         )
     };
     let mut operations = vec![put(Retention::Short)?];
-    if is_first_of_minute || round.has_failure() || sample.check.is_some() {
+    if is_first_of_minute || round.has_failure() {
         operations.push(put(Retention::Long)?);
     }
     Ok(operations)

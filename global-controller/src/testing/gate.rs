@@ -150,8 +150,8 @@ fn run_until_pause(caches: &Caches) -> (RolloutState, Inputs) {
         state = decision.state;
         for request in measurements_due(&state, &inputs).requests.iter().filter(|request| request.is_preflight()) {
             let results = vec![crds::QueryResult::Values(vec![0.0]); request.queries.len()];
-            let samples = request.record_results(&inputs.samples, &results);
-            inputs.samples.extend(samples);
+            let fact = rollout_core::record_results(request, &inputs.evidence, &results);
+            inputs.evidence.extend(fact);
         }
     }
     assert!(rollout_core::is_measured(&state), "no gate is open: {state:?}, {:?}", inputs.desired);

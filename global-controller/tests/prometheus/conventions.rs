@@ -198,11 +198,12 @@ async fn rule_26_recorded_instrumentations_are_found_and_measured() {
     for name in names {
         let run = async |template: &Template| evaluate(&sources, template, "StatefulSet", &name).await;
         let mut results = Vec::new();
-        for template in rollout_core::Search::Common.queries(None, MeasuredFrom::Hub) {
-            results.push(QueryResult::Values(run(template).await));
+        for (query, template) in rollout_core::Search::Common.queries(None, MeasuredFrom::Hub) {
+            results.push((query, QueryResult::Values(run(template).await)));
         }
-        let found =
-            rollout_core::Search::Common.read(results.iter()).unwrap_or_else(|_| panic!("nothing found for {name}"));
+        let found = rollout_core::Search::Common
+            .read(results.iter().map(|(query, result)| (*query, result)))
+            .unwrap_or_else(|_| panic!("nothing found for {name}"));
         let queries = found.queries(MeasuredFrom::Hub);
         let mut counts = Vec::new();
         for template in [&queries.successful, &queries.good, &queries.total] {

@@ -117,10 +117,13 @@ async fn rule_26_native_histogram_is_found_and_measured() {
     wait_for_scrapes(scrapes.load(Ordering::Relaxed) + 2).await;
 
     let mut results = Vec::new();
-    for template in rollout_core::Search::Common.queries(None, MeasuredFrom::Member) {
-        results.push(evaluate(&url, template, &at).await);
+    for (query, template) in rollout_core::Search::Common.queries(None, MeasuredFrom::Member) {
+        results.push((query, evaluate(&url, template, &at).await));
     }
-    let queries = rollout_core::Search::Common.read(results.iter()).unwrap().queries(MeasuredFrom::Member);
+    let queries = rollout_core::Search::Common
+        .read(results.iter().map(|(query, result)| (*query, result)))
+        .unwrap()
+        .queries(MeasuredFrom::Member);
     let read = async |template| evaluate(&url, template, &at).await.first_number().unwrap();
     let total = read(&queries.total).await;
     let measured =

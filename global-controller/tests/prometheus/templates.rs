@@ -53,8 +53,8 @@ async fn shipped_templates_pass_only_on_healthy_series() {
         let text = std::fs::read_to_string(templates.join(&suite.template)).unwrap();
         let template: Value = crds::yaml::from_str(&text).unwrap();
         for case in &suite.cases {
-            let measured = measure(&sources, &template["spec"], &case.name).await;
-            assert_eq!(measured.verdict, case.verdict, "{}, {}: {}", suite.template, case.name, measured.detail);
+            let (verdict, detail) = measure(&sources, &template["spec"], &case.name).await;
+            assert_eq!(verdict, case.verdict, "{}, {}: {detail}", suite.template, case.name);
         }
     }
 }
@@ -92,7 +92,7 @@ pub async fn start_backfilled(test_dir: &TestDir, samples: &str) -> Prometheus {
 }
 
 /// Measures the workload `checkout` in `namespace`, with the default arguments.
-async fn measure(sources: &Sources, spec: &Value, namespace: &str) -> rollout_core::Measurement {
+async fn measure(sources: &Sources, spec: &Value, namespace: &str) -> (Verdict, String) {
     let render = |text: &Value| {
         let mut text = text.as_str().unwrap().to_owned();
         for argument in spec["args"].as_array().unwrap() {
@@ -122,5 +122,5 @@ async fn measure(sources: &Sources, spec: &Value, namespace: &str) -> rollout_co
     for query in queries {
         results.push(QueryResult::Values(values(&run_query(sources, &query).await)));
     }
-    rule.measure(&results)
+    rollout_core::measure_once(rule, &results)
 }

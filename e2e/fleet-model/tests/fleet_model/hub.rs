@@ -10,9 +10,9 @@ use crds::{
     RolloutAssignmentStatus, Scopes,
 };
 use rollout_core::{
-    ActionInfo, Claims, Command, Contender, Decider, DesiredState, GateSettings, HubInfo, Inputs, MemberInfo,
-    MemberMap, Reachability, ReceivedAlerts, Recipient, Rollout, RolloutState, RunNumber, Samples, SpecHash, Summary,
-    Timestamp, dropped_targets, live_targets, reserved_by_older, summarize, targets,
+    ActionInfo, Claims, Command, Contender, Decider, DesiredState, Evidence, GateSettings, HubInfo, Inputs, MemberInfo,
+    MemberMap, Reachability, ReceivedAlerts, Recipient, Rollout, RolloutState, RunNumber, SpecHash, Summary, Timestamp,
+    dropped_targets, live_targets, reserved_by_older, summarize, targets,
 };
 use serde_json::json;
 
@@ -256,7 +256,7 @@ impl Hub {
             reports: rollout.reports.clone(),
             claims: self.claims_for(rollout),
             actions: rollout.actions.clone(),
-            samples: Samples::new(),
+            evidence: Evidence::default(),
             alerts: ReceivedAlerts::new(),
             gates: Arc::new(GateSettings { when_unconfigured: GateMode::TimerOnly, ..GateSettings::default() }),
             batch_size: rollout_core::MIN_BATCH_SIZE,

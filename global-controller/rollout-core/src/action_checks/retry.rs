@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use crds::{Revision, RollbackMode};
 
 use super::{Rejection, check_revision};
-use crate::analysis::GateEvaluation;
-use crate::analysis::catch_up::has_failed_catch_up;
-use crate::analysis::window::window_failure;
+use crate::analysis::assess::catch_up::{CatchUpHold, CatchUpResult};
+use crate::analysis::assess::report::GateReport;
 use crate::common::{MemberName, RunId, format};
 use crate::model::{Inputs, Rollout, RolloutState, RunPhase};
 use crate::planning::next_run::run_ahead_of_queue;
@@ -22,7 +21,7 @@ pub(crate) enum RetryEffect {
     /// Restarts the current stage of a run, because the results of its steps were lost with the store.
     RestartStage(RunId),
     /// Restarts the measurements of an accepted run: those of its rollback window and its catch-ups.
-    RestartWindow(RunId),
+    RestartAnalysis(RunId),
     /// Retries the failed members or the gate of a run, or starts its successor, as the description says.
     RetryRun { id: RunId, description: String },
 }
@@ -63,11 +62,11 @@ impl<'a> RetrySpec<'a> {
 }
 
 /// Returns the effect of retrying a revision that has passed [`RetrySpec::check_wanted`]. `gate` is the result of
-/// [`super::evaluate_gate`] for the revision.
+/// [`super::report_gate`] for the revision.
 pub(crate) fn check_retry(
     revision: &Revision,
     spec: RetrySpec<'_>,
-    gate: Option<&GateEvaluation>,
+    gate: Option<&GateReport<'_>>,
     view: RolloutView<'_>,
 ) -> Result<RetryEffect, Rejection> {
     // A rejected revision has no live run, so there is only its quarantine to lift.
@@ -86,8 +85,8 @@ pub(crate) fn check_retry(
             Ok(format!("Run {} starts once nothing blocks it.", run.number.next()))
         }
         _ if run.is_progressing() => describe_retry_in_run(view.of(run), gate),
-        _ if window_failure(view.state, view.inputs).is_some() || has_failed_catch_up(view.of(run)) => {
-            return Ok(RetryEffect::RestartWindow(run.id));
+        _ if has_failed_after_success(view.of(run)) => {
+            return Ok(RetryEffect::RestartAnalysis(run.id));
         }
         _ => add_drift_repair(describe_retry_after_success(view.of(run)), view.of(run), spec.rollout),
     };
@@ -116,9 +115,9 @@ fn check_needs_retry(revision: &Revision, state: &RolloutState) -> Result<(), Re
 }
 
 /// Describes what a retry restarts in a run: its blocked members if there are any, or else its gate.
-fn describe_retry_in_run(view: RunView<'_>, gate: Option<&GateEvaluation>) -> Result<String, Rejection> {
+fn describe_retry_in_run(view: RunView<'_>, gate: Option<&GateReport<'_>>) -> Result<String, Rejection> {
     let blocked = blocked_members(view);
-    if blocked.is_empty() && gate.is_some_and(can_restart_gate) {
+    if blocked.is_empty() && gate.is_some_and(GateReport::can_restart) {
         return Ok("The pause and its measurements restart.".to_owned());
     }
     if blocked.is_empty() {
@@ -187,9 +186,13 @@ pub(crate) fn members_to_repair(view: RunView<'_>) -> Vec<MemberName> {
     view.drifted_members().into_iter().filter(has_revision).cloned().collect()
 }
 
-/// Returns whether the gate has failed, or one of its checks has ended without evidence.
-pub(crate) fn can_restart_gate(gate: &GateEvaluation) -> bool {
-    gate.needs_retry || gate.failure().is_some()
+/// Returns whether the rollback window has failed, or a member has failed in its catch-up and keeps the revision.
+fn has_failed_after_success(view: RunView<'_>) -> bool {
+    let window = GateReport::of_window(view.rollout.state, view.rollout.inputs);
+    let has_failed =
+        |(_, result): &(_, CatchUpResult<'_>)| matches!(result, CatchUpResult::Held(CatchUpHold::Failed(_)));
+    window.is_some_and(|report| report.window_failure().is_some())
+        || GateReport::of_view(view).catch_ups(view).iter().any(has_failed)
 }
 
 /// Returns the members that stay blocked until a user retries: those reverted by `GitOps` and, with manual rollback,

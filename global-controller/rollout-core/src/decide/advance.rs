@@ -4,8 +4,9 @@ use crds::{IMPLICIT_STAGE, Reason, StagePhase};
 
 use super::draft::Draft;
 use super::{actions, gate, window};
-use crate::analysis::GateEvaluation;
-use crate::analysis::gaps::find_gaps;
+use crate::analysis::assess::report::GateReport;
+use crate::analysis::describe::gaps::describe_gaps;
+use crate::analysis::describe::report::describe_outcome;
 use crate::common::{MemberName, RunId, RunNumber, Timestamp, format};
 use crate::holds::members::check_canary_removals;
 use crate::holds::{may_advance, may_end_phase, may_enter_stage, may_follow_spec};
@@ -241,8 +242,10 @@ fn record_pass(draft: &mut Draft<'_>, id: RunId) {
     if !is_in_pause && !ends_without_gate {
         return;
     }
-    let gaps = find_gaps(run, &draft.state, draft.inputs);
-    let gate = GateEvaluation::of(run, &draft.state, draft.inputs).filter(|_| is_in_pause);
+    let (gaps, evidence) = {
+        let gate = GateReport::of(run, &draft.state, draft.inputs);
+        (describe_gaps(run, gate.unmeasured()), describe_outcome(gate.outcome()).filter(|_| is_in_pause))
+    };
     let Some(run) = draft.state.find_run_mut(id) else { return };
     if is_in_pause {
         run.gating.passed_in_stage = run.stage_name().clone();
@@ -252,11 +255,11 @@ fn record_pass(draft: &mut Draft<'_>, id: RunId) {
     if let Some(stage) = run.stages.get_mut(run.stage_index) {
         stage.gaps = gaps;
     }
-    let Some(gate) = gate else { return };
+    let Some(evidence) = evidence else { return };
     if is_total {
         return draft.emit_run_event(id, EventKind::Warning, "NotMeasured", &format!("Not measured: {unmeasured}"));
     }
-    let text = if unmeasured.is_empty() { gate.text } else { format!("{}; not measured: {unmeasured}", gate.text) };
+    let text = if unmeasured.is_empty() { evidence } else { format!("{evidence}; not measured: {unmeasured}") };
     let message = format!("Gate passed: {text}");
     run.gating.pass_evidence = text;
     run.gating.passed_at = draft.inputs.now;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::domains::DomainLimits;
 use super::draft::Draft;
 use super::{build_assignment, delayed, release};
-use crate::analysis::Preflight;
-use crate::analysis::preflight::late_members::lacks_baseline;
+use crate::analysis::assess::preflight::admit_members;
+use crate::analysis::probe::late_members::lacks_baseline;
 use crate::common::{MemberName, RunId, format};
 use crate::holds::rollback::may_fall_back_after_deletion;
 use crate::holds::{may_follow_spec, may_observe, may_update};
@@ -174,10 +174,8 @@ fn next_members(view: RunView<'_>, stage: usize) -> Vec<MemberName> {
         // A member that waits for its baseline keeps its place, so that the members after it need not be examined.
         let lacks_baseline = lacks_baseline(view, stage);
         ready = Box::new(ready.take_while(move |name| !lacks_baseline(name)));
-    } else if stage == view.run.stage_index
-        && let Some(preflight) = Preflight::of(view.run, state, inputs)
-    {
-        ready = Box::new(ready.filter(preflight.into_filter(view)));
+    } else if stage == view.run.stage_index {
+        ready = Box::new(ready.filter(admit_members(view)));
     }
     let unchecked = unchecked_contents(view.run);
     let mut being_checked = BTreeSet::new();

@@ -10,9 +10,9 @@ use crds::{
 };
 
 use super::draft::Draft;
-use crate::analysis::AnalysisRun;
-use crate::analysis::preflight::late_members::needs_own_verdict;
-use crate::analysis::unchanged::is_any_suspect;
+use crate::analysis::assess::report::GateReport;
+use crate::analysis::assess::spreading::is_any_suspect;
+use crate::analysis::probe::late_members::needs_own_verdict;
 use crate::common::{MemberName, RunId};
 use crate::gate::baseline::COMPARABLE_FOR;
 use crate::model::content::MemberContent;
@@ -221,7 +221,8 @@ pub(super) fn apply(draft: &mut Draft<'_>, run: &Run, name: &MemberName, observe
 fn record_first_update(draft: &mut Draft<'_>, id: RunId) {
     let inputs = draft.inputs;
     let Some(run) = draft.state.find_run_mut(id).filter(|run| run.is_progressing()) else { return };
-    if run.gating.first_update_at.is_none_or(|at| inputs.now > at + COMPARABLE_FOR && !is_any_suspect(inputs)) {
+    if run.gating.first_update_at.is_none_or(|at| inputs.now > at + COMPARABLE_FOR && !is_any_suspect(&inputs.evidence))
+    {
         run.gating.first_update_at = Some(inputs.now);
     }
 }
@@ -231,11 +232,13 @@ fn record_first_update(draft: &mut Draft<'_>, id: RunId) {
 /// If a pod canary is removed and created again, the old measurements and Jobs would otherwise answer for the new pods.
 fn repeat_pause(draft: &mut Draft<'_>, run: &Run, name: &MemberName) {
     let Draft { state, inputs, .. } = &*draft;
-    let Some(pause) = state.find_run(run.id).and_then(AnalysisRun::of_pause) else { return };
+    let Some(current) = state.find_run(run.id) else { return };
     let keeps_pods = state.members.get(name).is_some_and(|record| is_confirmation(run, name, record, inputs));
     // A delayed member has a pause of its own, but a Job runs only once in a pause (rule 93).
     let is_delayed = state.members.get(name).is_some_and(|record| run.attempt_of(record).is_delayed());
-    if !keeps_pods && pause.has_measured(name, |metric| !is_delayed || metric.rule.runs_once(), inputs) {
+    if !keeps_pods
+        && GateReport::of(current, state, inputs).has_measured(name, |metric| !is_delayed || metric.rule.runs_once())
+    {
         draft.update_run(run.id, |run, _| run.phase = RunPhase::Updating);
         let message = format!("Pause will be repeated: an update replaces the measured pods of cluster {name}");
         draft.emit_run_event(run.id, EventKind::Normal, "PauseRepeated", &message);

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use crds::StagePhase;
 
-use crate::analysis::GateEvaluation;
-use crate::analysis::holds::find_gate_hold;
+use crate::analysis::assess::report::GateReport;
 use crate::common::MemberName;
 use crate::model::{Effect, Inputs, Payload, Rollout, RolloutState, Run, RunPhase};
 use crate::planning::approvals::inherit_approvals;
@@ -51,8 +50,9 @@ pub(crate) fn build_run(
             // A successor discards the measurements. If it continued at the same step, editing the strategy would get a
             // revision past a gate that has failed, or let a wave go on that is on hold (rule 32).
             // A newly referenced strategy also starts from its first stage (rule 72).
-            GateEvaluation::find_failure(base, state, inputs).is_some()
-                || (base.phase == RunPhase::Updating && find_gate_hold(base, state, inputs).is_some())
+            let gate = GateReport::of(base, state, inputs);
+            gate.failure().is_some()
+                || (base.phase == RunPhase::Updating && gate.hold().is_some())
                 || (run.coverage.is_some() && run.followed_strategy() != base.followed_strategy())
         };
         if !is_restart {

@@ -2,35 +2,47 @@
 
 use super::draft::Draft;
 use super::judge;
-use crate::analysis::catch_up::{CatchUpResult, judge_catch_ups};
-use crate::analysis::preflight::late_members::list_lacking_baselines;
+use crate::analysis::assess::catch_up::CatchUpResult;
+use crate::analysis::assess::report::GateReport;
+use crate::analysis::describe::report::describe_failure;
+use crate::analysis::probe::late_members::list_lacking_baselines;
 use crate::common::{MemberName, format};
 use crate::model::{CatchUp, EventKind};
+use crate::progress::view::RunView;
 
 /// Ends the measurement of the members that have passed or failed.
 pub(super) fn record_results(draft: &mut Draft<'_>) {
     // The gate is evaluated only on complete records.
     let Some(id) = draft.state.accepted_run().filter(|_| !draft.has_more).map(|run| run.id) else { return };
-    let results = draft.run_view(id).map(judge_catch_ups).unwrap_or_default();
-    let results: Vec<(MemberName, _)> = results.into_iter().map(|(name, result)| (name.clone(), result)).collect();
+    let results = draft.run_view(id).map(list_results).unwrap_or_default();
     let mut passed = Vec::new();
     for (name, result) in results {
         match result {
-            CatchUpResult::Failed(text) => {
+            Err(text) => {
                 let event = format!("Cluster {name} failed the analysis of its catch-up: {text}");
                 judge::fail_member(draft, id, &name, &event, text);
             }
-            CatchUpResult::Ended(state) if draft.reserve_member(&name) => {
+            Ok(state) if draft.reserve_member(&name) => {
                 draft.update_record(id, &name, |record| record.catch_up = state);
                 passed.extend(state.is_none().then_some(name));
             }
-            CatchUpResult::Ended(_) | CatchUpResult::Pending { .. } | CatchUpResult::Held { .. } => {}
+            Ok(_) => {}
         }
     }
     if !passed.is_empty() {
         let message = format!("Catch-up passed the analysis on {}", format::named_clusters(&passed));
         draft.emit_run_event(id, EventKind::Normal, "CatchUpPassed", &message);
     }
+}
+
+/// Returns the state that each member keeps once its measurement ends, or the evidence of its failure.
+fn list_results(view: RunView<'_>) -> Vec<(MemberName, Result<Option<CatchUp>, String>)> {
+    let results = GateReport::of_view(view).catch_ups(view).into_iter().filter_map(|(name, result)| match result {
+        CatchUpResult::Ended(state) => Some((name.clone(), Ok(state))),
+        CatchUpResult::Failed(failure) => Some((name.clone(), Err(describe_failure(&failure)))),
+        CatchUpResult::Pending { .. } | CatchUpResult::Held(_) => None,
+    });
+    results.collect()
 }
 
 /// Records whether the accepted run has anything to measure, so that the scheduler need not read its members to find out.

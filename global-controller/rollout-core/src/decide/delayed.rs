@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use super::draft::Draft;
 use super::failures::remember_failure;
-use crate::analysis::baselines::HEALTHY_SECONDS;
-use crate::analysis::delayed::{
-    find_baseline_fault, find_failing_members, find_passed_members, find_recovered_members,
-};
+use crate::analysis::assess::delayed::{find_baseline_fault, find_failing_members, find_recovered_members};
+use crate::analysis::assess::report::GateReport;
+use crate::analysis::describe::delays::describe_baseline_fault;
+use crate::analysis::series::timing::HEALTHY_SECONDS;
 use crate::common::{MemberName, RunId, format};
 use crate::holds::may_need_fix;
 use crate::model::{Attempt, EventKind, MemberRecord};
@@ -48,7 +48,7 @@ pub(super) fn track_delayed_members(draft: &mut Draft<'_>) {
 }
 
 fn record_passes(draft: &mut Draft<'_>, id: RunId) {
-    let passed = draft.run_view(id).map(find_passed_members).unwrap_or_default();
+    let passed = draft.run_view(id).map(|view| GateReport::of_view(view).passed_members(view)).unwrap_or_default();
     let members = change_attempts(draft, passed, |record| record.attempt.passed());
     if let Some(passed) = draft.state.find_run(id).map(|run| run.revision.clone()) {
         draft.state.header.failed_clusters.forget(|revision, name| *revision == passed && members.contains(name));
@@ -73,7 +73,11 @@ pub(super) fn postpone_failing_members(draft: &mut Draft<'_>, id: RunId) {
         members.extend(change_attempts(draft, failing, |record| record.attempt.postponed(since)));
     }
     let Some(first) = members.first() else { return };
-    let fault = draft.run_view(id).and_then(|view| find_baseline_fault(view, first)).unwrap_or_default();
+    let fault = draft
+        .run_view(id)
+        .and_then(|view| find_baseline_fault(view, first))
+        .map(describe_baseline_fault)
+        .unwrap_or_default();
     let names = format::named_clusters(&members);
     let location = if members.len() > 1 { format!(" on {first}") } else { String::new() };
     let message = format!("Update postponed on {names}: failing without the revision ({fault}{location})");

@@ -5,8 +5,8 @@ use crds::Reason;
 
 use super::draft::Draft;
 use super::{authors, deletion, history, release, rollback, start};
-use crate::analysis::AnalysisRun;
-use crate::analysis::delayed::describe_delay;
+use crate::analysis::assess::delayed::find_delay;
+use crate::analysis::assess::report::GateReport;
 use crate::common::{MemberName, RunId, ShortList, Timestamp};
 use crate::model::{Decision, EventKind, RolloutState};
 use crate::planning::removal::prune_delay_end;
@@ -111,16 +111,13 @@ fn next_decision_time(draft: &mut Draft<'_>) -> Option<Timestamp> {
             prune_delay_end(run),
         ]);
         times.push(rollback::yields_to_fix_at(view, run));
-        if let Some(pause) = AnalysisRun::of_pause(run) {
-            times.extend([Some(pause.grace_ends_at()), Some(pause.yields_at()), pause.next_watchdog_expiry(inputs)]);
-        }
+        times.extend(GateReport::of(run, state, inputs).deadlines().into_iter().map(Some));
     }
     for run in state.active_runs().map(|run| view.of(run)) {
         // These are the members that a waiting reason can quote.
         let waiting = run.members(Category::AwaitingBaseline).take(ShortList::<MemberName>::MAX_ITEMS);
         let quoted = waiting.chain(run.delayed().take(ShortList::<MemberName>::MAX_ITEMS));
-        times
-            .extend(quoted.filter_map(|name| describe_delay(run, name)).flat_map(|delay| [delay.until, delay.hold_at]));
+        times.extend(quoted.filter_map(|name| find_delay(run, name)).flat_map(|delay| [delay.until, delay.hold_at]));
     }
     times.into_iter().flatten().filter(|at| *at > inputs.now).min()
 }

@@ -5,8 +5,9 @@ use crds::{ReportOutcome, RollbackMode};
 
 use super::draft::Draft;
 use super::{build_assignment, delayed, failures, reject};
-use crate::analysis::blame::{Blame, assign_blame};
-use crate::analysis::recheck::{self, RecheckResult};
+use crate::analysis::assess::report::GateReport;
+use crate::analysis::assess::rollback::Rollback;
+use crate::analysis::describe::report::{describe_failure, describe_isolation, describe_recheck, describe_rejection};
 use crate::common::{MemberName, RunId, format};
 use crate::model::{CatchUp, Cause, EventKind, Run};
 use crate::progress::category::{Category, describe_unhealthy};
@@ -28,11 +29,7 @@ pub(super) fn judge_runs(draft: &mut Draft<'_>) {
         let Some((cause, message)) = failure.or_else(|| judge_gate(draft, id)) else { continue };
         let Some(view) = draft.run_view(id) else { continue };
         // A workload that failed its gate beside a pod canary is measured again after the rollback (rule 90).
-        let recheck = if cause == Cause::Members {
-            None
-        } else {
-            recheck::plan(view.run, view.rollout.state, view.rollout.inputs)
-        };
+        let recheck = if cause == Cause::Members { None } else { GateReport::of_view(view).plan_recheck() };
         let headline = format!("Run {} failed{}: {message}", view.run.number, format::in_stage(view.run.stage_name()));
         let effect = reject::reject(draft, id, cause, &message);
         if let Some(failure) = draft.state.find_run_mut(id).and_then(|run| run.failure.as_mut()) {
@@ -47,10 +44,11 @@ pub(super) fn judge_runs(draft: &mut Draft<'_>) {
 fn finish_recheck(draft: &mut Draft<'_>) {
     let Some(run) = draft.state.run() else { return };
     let id = run.id;
-    let Some(outcome) = recheck::find_outcome(run, &draft.state, draft.inputs) else { return };
+    let Some(result) = GateReport::of(run, &draft.state, draft.inputs).recheck_result() else { return };
+    let damage = describe_recheck(&result);
     let Some(failure) = draft.state.find_run_mut(id).and_then(|run| run.failure.as_mut()) else { return };
     failure.recheck = None;
-    if let RecheckResult::StillFailing(text) = outcome {
+    if let Some(text) = damage {
         failure.message = format!("{}; {text}", failure.message);
         draft.emit_run_event(id, EventKind::Warning, "ErrorsAfterRollback", &format::capitalize(&text));
     }
@@ -160,10 +158,14 @@ fn judge_gate(draft: &mut Draft<'_>, id: RunId) -> Option<(Cause, String)> {
     while !draft.has_more {
         let Draft { state, inputs, .. } = &*draft;
         let run = state.find_run(id).filter(|run| is_judged(run))?;
-        match assign_blame(run, state, inputs)? {
-            Blame::Members { failures, doubt } => delayed::roll_back_for_retry(draft, id, &failures, &doubt),
-            Blame::Run(cause, text) => return Some((cause, text)),
-        }
+        let (failures, doubt) = match GateReport::of(run, state, inputs).rollback()? {
+            Rollback::Run(rejection) => return Some((rejection.cause(), describe_rejection(&rejection))),
+            Rollback::Members(retries) => {
+                let failures = retries.failures.iter().map(|(name, failure)| (name.clone(), describe_failure(failure)));
+                (failures.collect(), describe_isolation(&retries))
+            }
+        };
+        delayed::roll_back_for_retry(draft, id, &failures, &doubt);
     }
     None
 }

@@ -7,7 +7,7 @@ use crds::{Intent, PodState, ReportOutcome, RolloutAssignmentSpec, RolloutAssign
 
 use super::draft::Draft;
 use super::inherit;
-use crate::analysis::preflight::late_members::has_missed_its_pauses;
+use crate::analysis::probe::late_members::has_missed_its_pauses;
 use crate::common::{MemberName, TimeDelta, Timestamp, format};
 use crate::model::{
     CatchUp, EventKind, Inputs, MemberPhase, MemberRecord, Outage, Reachability, RollbackCheck, RolloutState, Run,

@@ -2,7 +2,9 @@
 
 use super::draft::Draft;
 use super::reject;
-use crate::analysis::window::{WindowFailure, window_failure, window_result};
+use crate::analysis::assess::report::GateReport;
+use crate::analysis::assess::window::WindowFailure;
+use crate::analysis::describe::window::{describe_window_problem, describe_window_result};
 use crate::common::{TimeDelta, format};
 use crate::gate::Metric;
 use crate::model::{Cause, EventKind, Run};
@@ -16,10 +18,14 @@ pub(super) fn min_seconds(run: &Run) -> u32 {
     if run.expedited_by.is_none() {
         return 0;
     }
-    let metrics = run.gating.gate.iter().flat_map(|gate| &gate.metrics);
-    let durations = metrics.filter(|metric| metric.rule.max_slowdown().is_some()).map(|Metric { schedule, .. }| {
-        schedule.initial_delay_seconds + schedule.slow_start_seconds() + 4 * schedule.interval_seconds + VERDICT_SECONDS
-    });
+    let metrics = run.gating.gate.iter().flat_map(|gate| &gate.metrics).map(AsRef::as_ref);
+    let durations =
+        metrics.filter(|metric: &&Metric| metric.rule.max_slowdown().is_some()).map(|Metric { schedule, .. }| {
+            schedule.initial_delay_seconds
+                + schedule.slow_start_seconds()
+                + 4 * schedule.interval_seconds
+                + VERDICT_SECONDS
+        });
     durations.fold(run.pipeline.longest_pause() + run.pipeline.longest_warm_up(), u32::max)
 }
 
@@ -57,15 +63,18 @@ pub(super) fn sync_window(draft: &mut Draft<'_>) {
 /// window.
 pub(super) fn check_window(draft: &mut Draft<'_>) {
     let Draft { state, inputs, .. } = &*draft;
-    let Some(run) = state.run_in_window() else { return };
-    if draft.has_more {
-        return;
-    }
-    // A failure with a `no_rollback_reason`, such as `rollback.mode: Manual`, is only reported (rule 58).
-    if let Some(WindowFailure { evaluation: failed, no_rollback_reason: None }) = window_failure(state, inputs) {
-        reject::reject_accepted(draft, run.id, Cause::Analysis(failed.evidence), &failed.text);
-    } else if run.window_ends_at().is_some_and(|ends_at| ends_at <= inputs.now) {
-        let result = window_result(state, inputs).map(|(_, text, _)| text).unwrap_or_default();
+    let Some(run) = state.run_in_window().filter(|_| !draft.has_more) else { return };
+    let id = run.id;
+    let report = GateReport::of(run, state, inputs);
+    // A failure that is only reported, as with `rollback.mode: Manual`, lets the window go on (rule 58).
+    let failure = report.window_failure().filter(|failure| failure.only_reported.is_none());
+    let failure = failure.map(|WindowFailure { problem, .. }| (problem.queries(), describe_window_problem(&problem)));
+    let is_over = run.window_ends_at().is_some_and(|ends_at| ends_at <= inputs.now);
+    let last_result = is_over.then(|| describe_window_result(&report.window_result()));
+    drop(report);
+    if let Some((queries, text)) = failure {
+        reject::reject_accepted(draft, id, Cause::Analysis(queries), &text);
+    } else if let Some(result) = last_result {
         close_window(draft, &format!(". Last result: {result}"));
         draft.needs_replan = true;
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
-use crate::common::Timestamp;
+use crate::common::{MemberName, TimeDelta, Timestamp};
 
 /// Received alerts by fingerprint.
 pub type ReceivedAlerts = Map<ReceivedAlert>;
@@ -33,6 +33,14 @@ pub struct ReceivedAlert {
 impl ReceivedAlert {
     /// The label that contains the namespace that an alert is about.
     pub const NAMESPACE: &str = "namespace";
+
+    pub(crate) fn name(&self) -> &str {
+        self.labels.get("alertname").map_or("", String::as_str)
+    }
+
+    pub(crate) fn is_firing(&self) -> bool {
+        self.ended_at.is_none()
+    }
 
     /// Returns the namespace that the alert is about, if any.
     pub fn namespace(&self) -> Option<&str> {
@@ -64,4 +72,43 @@ pub struct WatchdogRule {
     pub alertname: String,
     /// The seconds without a notification after which the watchdog counts as missing.
     pub timeout_seconds: u32,
+}
+
+/// A watchdog that is overdue for some members, so that their alerts could be missed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct MissingWatchdog {
+    pub rule: WatchdogRule,
+    pub members: Vec<MemberName>,
+}
+
+impl WatchdogRule {
+    pub(crate) fn expires_at(&self, alert: &ReceivedAlert) -> Timestamp {
+        alert.received_at + TimeDelta::from_secs(self.timeout_seconds.into())
+    }
+}
+
+impl AlertRule {
+    /// Checks the watchdog of each member. A member without its own uses the one that has no member label.
+    pub(crate) fn missing_watchdog<'m>(
+        &self,
+        members: impl Iterator<Item = &'m MemberName>,
+        alerts: &ReceivedAlerts,
+        now: Timestamp,
+    ) -> Option<MissingWatchdog> {
+        let watchdog = self.watchdog.as_ref()?;
+        let watchdogs_for = |member: Option<&MemberName>| -> Vec<&ReceivedAlert> {
+            let is_for_member = |alert: &&ReceivedAlert| {
+                alert.labels.get(&self.cluster_label).map(String::as_str) == member.map(MemberName::as_str)
+            };
+            alerts.values().filter(|alert| alert.name() == watchdog.alertname).filter(is_for_member).collect()
+        };
+        let fleet_watchdogs = watchdogs_for(None);
+        let is_overdue = |member: &&MemberName| {
+            let member_watchdogs = watchdogs_for(Some(member));
+            let watchdogs = if member_watchdogs.is_empty() { &fleet_watchdogs } else { &member_watchdogs };
+            !watchdogs.iter().any(|alert| alert.is_firing() && watchdog.expires_at(alert) > now)
+        };
+        let members: Vec<MemberName> = members.filter(is_overdue).cloned().collect();
+        (!members.is_empty()).then(|| MissingWatchdog { rule: watchdog.clone(), members })
+    }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::{TimeDelta, Timestamp};
 use crate::gate::queries::mismatch::Mismatch;
-use crate::gate::{Instrumentation, Requests, Search};
+use crate::gate::{Instrumentation, Requests, Search, SearchQuery};
 
 /// The longest period that a baseline covers. On the recorded traffic, longer ones were no better.
 pub(crate) const BASELINE_SECONDS: i64 = 600;
@@ -77,7 +77,10 @@ pub(crate) struct Discovery {
 
 impl Discovery {
     /// Applies the results of the search, and returns the instrumentation that they show. Without results, nothing changes.
-    pub fn advance<'r>(&mut self, results: impl Iterator<Item = &'r QueryResult>) -> Option<Instrumentation> {
+    pub fn advance<'r>(
+        &mut self,
+        results: impl Iterator<Item = (SearchQuery, &'r QueryResult)>,
+    ) -> Option<Instrumentation> {
         let mut results = results.peekable();
         results.peek()?;
         let found = self.search.read(results);
@@ -295,7 +298,7 @@ pub(crate) struct Slowness {
 }
 
 /// One measurement of the mean request duration.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct DurationMeasurement {
     pub at: Timestamp,
     /// The mean duration in seconds.

@@ -1,24 +1,48 @@
 //! Builds the gate that a stage really has: the default gate, and what the rollout and its templates add to it (rule 96).
 
+use std::sync::Arc;
+
 use crds::Percentage;
+use serde::{Deserialize, Serialize};
 
 use super::queries::conventions::Instrumentation;
 use super::{
-    Analysis, AnalysisSchedule, BuiltIn, CONTAINER_RESTARTS, DefaultRate, Gate, GateDefaults, MEAN_DURATION,
+    AlertRule, Analysis, AnalysisSchedule, BuiltIn, CONTAINER_RESTARTS, DefaultRate, GateDefaults, MEAN_DURATION,
     MaxSlowdown, Metric, MetricSource, RateRule, Rule, SUCCESS_RATE,
 };
 
 /// Starts the names of the default gate's metrics beside a user's own of the same name. No template can have it as its name.
 const BUILT_IN_PREFIX: &str = "built_in.";
 
+/// The metrics and alerts that a run checks, and their thresholds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Gate {
+    /// The metrics to measure. Empty if the gate checks only alerts.
+    pub metrics: Vec<Arc<Metric>>,
+    /// The alerts that fail the gate. The analysis and each of its templates can have one rule.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alerts: Vec<AlertRule>,
+    /// The seconds after the start of the pause during which insufficient evidence is not reported as a hold.
+    pub max_pause_seconds: u32,
+}
+
 impl Gate {
+    /// Returns the duration that goes with a success rate.
+    pub(crate) fn duration_of(&self, rate: &Metric) -> Option<&Metric> {
+        self.metrics
+            .iter()
+            .map(Arc::as_ref)
+            .find(|other| other.rule.max_slowdown().is_some() && other.rate_name() == rate.name)
+    }
+
     /// Builds the gate of a stage. Returns `None` for a timer, or if the gate needs a source and there is none.
     ///
     /// A stage without an `analysis` asks for the default gate by having a pause. Otherwise that gate is implied.
     pub(crate) fn of_stage(analysis: Option<&Analysis>, has_pause: bool, defaults: &GateDefaults) -> Option<Self> {
         let Some(analysis) = analysis else {
             let mut gate = Self::of_analysis(&Analysis { adds_default_gate: true, ..Analysis::default() }, defaults)?;
-            gate.metrics.iter_mut().for_each(|metric| metric.is_implied |= !has_pause);
+            gate.metrics.iter_mut().for_each(|metric| Arc::make_mut(metric).is_implied |= !has_pause);
             return Some(gate);
         };
         if analysis.timer_only { None } else { Self::of_analysis(analysis, defaults) }
@@ -28,7 +52,8 @@ impl Gate {
         let mut gate = Self::of_part(analysis, defaults)?;
         for (template, part) in analysis.templates() {
             let Self { metrics, alerts, max_pause_seconds } = Self::of_part(part, defaults)?;
-            gate.metrics.extend(metrics.into_iter().map(|metric| metric.with_prefix(&format!("{template}."))));
+            let metrics = metrics.into_iter().map(Arc::unwrap_or_clone);
+            gate.metrics.extend(metrics.map(|metric| Arc::new(metric.with_prefix(&format!("{template}.")))));
             gate.alerts.extend(alerts);
             gate.max_pause_seconds = gate.max_pause_seconds.max(max_pause_seconds);
         }
@@ -54,6 +79,7 @@ impl Gate {
             };
             metrics.push(Metric { source, ..metric.clone() });
         }
+        let metrics = metrics.into_iter().map(Arc::new).collect();
         let max_pause_seconds = part.schedule.max_pause_seconds;
         Some(Self { metrics, alerts: part.alerts.iter().cloned().collect(), max_pause_seconds })
     }
@@ -89,12 +115,12 @@ impl Gate {
 
     fn add_implied(&mut self, metrics: Vec<Metric>) {
         let is_reserved = |metric: &Metric| [SUCCESS_RATE, MEAN_DURATION, CONTAINER_RESTARTS].contains(&&*metric.name);
-        let is_taken = metrics.iter().any(is_reserved) && self.metrics.iter().any(is_reserved);
+        let is_taken = metrics.iter().any(is_reserved) && self.metrics.iter().map(Arc::as_ref).any(is_reserved);
         for metric in metrics {
             let metric = if is_taken { metric.with_prefix(BUILT_IN_PREFIX) } else { metric };
             // `onNoData: Rollback` was written for the user's own metrics.
             let schedule = AnalysisSchedule { on_no_data: crds::OnNoData::Hold, ..metric.schedule };
-            self.metrics.push(Metric { is_implied: true, schedule, ..metric });
+            self.metrics.push(Arc::new(Metric { is_implied: true, schedule, ..metric }));
         }
     }
 }

@@ -2,13 +2,15 @@
 
 use crds::RollbackMode;
 
-use crate::analysis::catch_up::{CatchUpResult, judge_catch_ups};
-use crate::analysis::delayed::{Delay, describe_delay, list_awaited_members, may_still_fail};
-use crate::analysis::holds::GateHold;
-use crate::analysis::missing_series::describe_missing_series;
-use crate::analysis::preflight::late_members::list_lacking_baselines;
-use crate::analysis::warnings::describe_preflight;
-use crate::analysis::{Preflight, PreflightFinding};
+use crate::analysis::assess::catch_up::CatchUpResult;
+use crate::analysis::assess::delayed::{find_delay, list_awaited_members, may_still_fail};
+use crate::analysis::assess::hold::GateHold;
+use crate::analysis::assess::preflight::{PreflightFinding, find_preflight_block};
+use crate::analysis::assess::report::GateReport;
+use crate::analysis::describe::delays::{Delay, describe_delay};
+use crate::analysis::describe::preflight::describe_block;
+use crate::analysis::describe::window::{describe_catch_up_hold, describe_pending_catch_up};
+use crate::analysis::probe::late_members::list_lacking_baselines;
 use crate::common::{Diagnosis, MemberName, ShortList, Timestamp, format};
 use crate::model::stability::Instability;
 use crate::model::{Inputs, MemberPhase, Rollout, Run};
@@ -129,20 +131,14 @@ fn unresolved_reason(
 
 /// Checks the preflight of the members that could otherwise be updated now (rule 26).
 pub(crate) fn check_preflights(view: RunView<'_>) -> Result<(), WaitingOn> {
-    let RolloutView { state, inputs, .. } = view.rollout;
     if !view.can_update(view.run.stage_index) {
         return Ok(());
     }
-    let Some(preflight) = Preflight::of(view.run, state, inputs) else { return Ok(()) };
-    let Some((finding, member, sample)) = preflight.worst_finding(view) else { return Ok(()) };
-    let diagnosis = match sample {
-        Some(sample) if finding == PreflightFinding::NoRequestMetrics => {
-            describe_missing_series(view.run, &[member], sample, inputs)
-        }
-        Some(sample) if finding != PreflightFinding::Pending => describe_preflight(&[member], sample),
-        _ => Diagnosis::new(format!("on cluster {member}")),
-    };
-    Err(WaitingOn::Preflight { finding, diagnosis })
+    let Some(block) = find_preflight_block(view) else { return Ok(()) };
+    Err(WaitingOn::Preflight {
+        finding: block.finding,
+        diagnosis: describe_block(&block, view.run, view.rollout.inputs),
+    })
 }
 
 /// Stops the updates while a member that has rolled back still fails. The revision may have damaged it, and would otherwise
@@ -188,8 +184,11 @@ fn delay_reason(view: RunView<'_>, mut members: ShortList<MemberName>) -> Result
     let is_widespread = is_most_of_wave_postponed(view);
     let is_hold =
         |delay: &Delay| delay.hold_at.is_some_and(|at| at <= now || (is_widespread && delay.is_baseline_failing));
-    let delays =
-        members.first.iter().enumerate().filter_map(|(index, name)| Some((index, describe_delay(view, name)?)));
+    let delays = members
+        .first
+        .iter()
+        .enumerate()
+        .filter_map(|(index, name)| Some((index, describe_delay(find_delay(view, name)?))));
     let worst = delays.min_by_key(|(_, delay)| (!is_hold(delay), !delay.is_baseline_failing));
     let Some((index, delay)) = worst else { return Err(WaitingOn::Decision) };
     members.first[..=index].rotate_right(1);
@@ -375,11 +374,13 @@ pub(super) fn catch_up_held(view: RunView<'_>) -> WaitingOn {
 pub(crate) fn check_catch_up_analysis(view: RunView<'_>) -> Result<(), WaitingOn> {
     let mut held = Vec::new();
     let mut pending = Vec::new();
-    for (name, result) in judge_catch_ups(view) {
+    for (name, result) in GateReport::of_view(view).catch_ups(view) {
         match result {
             CatchUpResult::Ended(_) | CatchUpResult::Failed(_) => return Err(WaitingOn::Decision),
-            CatchUpResult::Held { verdict, text } => held.push((name, text, None, Some(verdict))),
-            CatchUpResult::Pending { text, until } => pending.push((name, text, until, None)),
+            CatchUpResult::Held(hold) => held.push((name, describe_catch_up_hold(&hold), None, Some(hold.verdict()))),
+            CatchUpResult::Pending { series, until } => {
+                pending.push((name, describe_pending_catch_up(series.as_deref()), until, None));
+            }
         }
     }
     let worst = if held.is_empty() { pending } else { held };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{ClusterScopeRolloutStatus, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use crate::common::{MemberMap, MemberName, Timestamp};
-use crate::gate::{GateSettings, ReceivedAlerts, Samples};
+use crate::gate::{Evidence, GateSettings, ReceivedAlerts};
 use crate::model::{
     ActionInfo, Claims, HubInfo, MemberInfo, MemberPhase, MemberRecord, Policy, Problem, Reachability, Rollout, Run,
     Stage, Target,
@@ -34,8 +34,8 @@ pub struct Inputs {
     pub claims: Claims,
     /// The user actions on this rollout whose outcome is not yet on the hub, ordered by `created_at` and UID.
     pub actions: Vec<ActionInfo>,
-    /// The latest sample of each of the rollout's series.
-    pub samples: Samples,
+    /// What the rollout's gates have measured.
+    pub evidence: Evidence,
     /// The alerts received from Alertmanager, by fingerprint.
     pub alerts: ReceivedAlerts,
     /// The gate settings.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::{MemberName, RunId, RunNumber, StageName, TimeDelta, Timestamp, format};
 use crate::gate::baseline::Discovery;
-use crate::gate::{Gate, GateDefaults, GateId, QueryEvidence};
+use crate::gate::{Gate, GateDefaults, GateId, QueryEvidence, SeriesName};
 use crate::model::{
     AssignmentPolicy, Attempt, CatchUp, ContentId, ContentProgress, Coverage, FailureRules, MemberPhase, MemberRecord,
     OnConflict, Payload, Pipeline, Prerequisites, Removal, Rollout, Stage, StageProgress, Step, Weight,
@@ -260,7 +260,7 @@ pub struct Recheck {
     /// The name of the metric in the run's gate.
     pub(crate) metric: String,
     /// The name under which the member's preflight has the baseline.
-    pub(crate) series: String,
+    pub(crate) series: SeriesName,
     pub(crate) workload: Option<crds::MeasuredWorkload>,
     pub(crate) discovery: Discovery,
 }

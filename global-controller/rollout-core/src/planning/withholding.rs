@@ -9,7 +9,7 @@ use persistent_map::Map;
 
 use super::policy::{has_applied, policy_block};
 use crate::common::{MemberName, Timestamp};
-use crate::gate::{ReceivedAlerts, Samples};
+use crate::gate::{Evidence, ReceivedAlerts};
 use crate::model::{
     Claims, DesiredState, HubInfo, Inputs, MemberInfo, MemberPhase, MemberRecord, Outage, Policies, RolloutState, Run,
     UpdateStatus,
@@ -61,7 +61,7 @@ impl Delivery<'_> {
             reports: Map::new(),
             claims: Claims::default(),
             actions: Vec::new(),
-            samples: Samples::new(),
+            evidence: Evidence::default(),
             alerts: ReceivedAlerts::new(),
             gates: Arc::default(),
             batch_size: 1,

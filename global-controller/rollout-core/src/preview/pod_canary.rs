@@ -7,7 +7,7 @@ use crds::{Content, Payload, PlanResponse, WorkloadKind};
 use serde_json::Value;
 
 use super::Wave;
-use crate::analysis::PreflightFinding;
+use crate::analysis::assess::preflight::PreflightFinding;
 use crate::common::{Diagnosis, RolloutName, format};
 use crate::gate::Rule;
 use crate::model::Inputs;

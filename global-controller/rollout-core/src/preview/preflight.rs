@@ -5,16 +5,17 @@ use std::sync::Arc;
 
 use crds::{PlanResponse, RequestMetrics};
 
-use super::measurements::has_unchecked_member;
-use super::running_version::RunningVersion;
-use crate::analysis::baselines::{PREFLIGHT_SERIES, is_settled, preflight_key};
-use crate::analysis::missing_series::describe_missing_series;
-use crate::analysis::request::MeasurementRequest;
-use crate::analysis::warnings::{describe_preflight, gate_warnings};
-use crate::analysis::{Preflight, PreflightFinding, missing_source};
+use crate::analysis::assess::preflight::PreflightFinding;
+use crate::analysis::describe::plan::{PlannedStage, describe_running_version, has_unchecked_member};
+use crate::analysis::describe::warnings::gate_warnings;
+use crate::analysis::probe::assumed::has_uncommon_instrumentation;
+use crate::analysis::probe::preflight::Preflight;
+use crate::analysis::probe::request::MeasurementRequest;
+use crate::analysis::probe::running_version::RunningVersion;
+use crate::analysis::sources::missing_source;
 use crate::common::{Diagnosis, MemberName, RolloutName, format};
 use crate::decide::build_run::build_run;
-use crate::gate::{Baseline, Instrumentation, Query, QueryTarget, Samples};
+use crate::gate::{Evidence, Query, QueryTarget};
 use crate::model::{Inputs, Rollout, RolloutState, Run};
 use crate::planning::next_run::NextRun;
 use crate::waiting::WaitingOn;
@@ -76,35 +77,32 @@ impl PlanPreflight {
         Some(Self { stages, state: state.clone(), rollout: Arc::new(rollout.clone()) })
     }
 
-    /// Returns the queries to run next, given the `samples` so far. They cover up to 100 members from the start of the stages.
+    /// Returns the queries to run next, given the `evidence` so far. They cover up to 100 members from the start of the stages.
     /// Unreachable agents are not asked.
     ///
     /// Call this until it returns none, which takes at most [`Self::MAX_ROUNDS`] rounds.
-    pub fn requests(&self, samples: &Samples) -> Vec<MeasurementRequest> {
-        self.stages.iter().flat_map(|stage| stage.with_samples(samples).requests()).collect()
+    pub fn requests(&self, evidence: &Evidence) -> Vec<MeasurementRequest> {
+        self.stages.iter().flat_map(|stage| stage.with_evidence(evidence).requests()).collect()
     }
 
-    /// Adds the findings to the plan. `samples` are the results of [`Self::requests`], if those ran.
-    pub fn report(&self, samples: &Samples, plan: &mut PlanResponse) {
-        let is_uncommon =
-            |baseline: &Baseline| baseline.discovery.found.is_some_and(|one| one != Instrumentation::most_common(None));
+    /// Adds the findings to the plan. `evidence` has the results of [`Self::requests`], if those ran.
+    pub fn report(&self, evidence: &Evidence, plan: &mut PlanResponse) {
         if let Some(stage) = self.stages.first()
-            && samples.values().flat_map(|sample| sample.baselines.values()).any(is_uncommon)
+            && has_uncommon_instrumentation(evidence)
         {
             // Show the queries that the run would send.
-            let found = super::preview(&self.state, &self.rollout, &stage.with_samples(samples).inputs);
+            let found = super::preview(&self.state, &self.rollout, &stage.with_evidence(evidence).inputs);
             for (step, found) in plan.steps.iter_mut().zip(found.steps) {
                 step.gate = found.gate;
             }
         }
-        for stage in &self.stages {
-            let own =
-                samples.iter().filter(|(key, _)| key.member.as_ref().is_some_and(|name| stage.members.contains(name)));
-            let own = own.map(|(key, sample)| (key.clone(), sample.clone())).collect();
-            stage.with_samples(samples).report(&own, &self.state, plan);
+        let stages: Vec<_> =
+            self.stages.iter().map(|stage| stage.with_evidence(&evidence.of_members(&stage.members))).collect();
+        for stage in &stages {
+            stage.report(&self.state, plan);
         }
         // If staging has no request metrics and prod was not queried, the workload may still have them in prod.
-        if self.stages.iter().any(|stage| has_unchecked_member(&stage.run, &stage.members, samples, &stage.inputs)) {
+        if stages.iter().any(|stage| has_unchecked_member(&stage.run, &stage.members, &stage.inputs)) {
             for absent in plan.measurements.iter_mut().filter(|one| one.request_metrics == RequestMetrics::Absent) {
                 absent.request_metrics = RequestMetrics::Unknown;
             }
@@ -115,8 +113,8 @@ impl PlanPreflight {
 }
 
 impl StagePreflight {
-    fn with_samples(&self, samples: &Samples) -> Self {
-        Self { inputs: Inputs { samples: samples.clone(), ..self.inputs.clone() }, ..self.clone() }
+    fn with_evidence(&self, evidence: &Evidence) -> Self {
+        Self { inputs: Inputs { evidence: evidence.clone(), ..self.inputs.clone() }, ..self.clone() }
     }
 
     /// Returns the missing preflights, and after those the measurements of the running version, which need the metric
@@ -127,12 +125,12 @@ impl StagePreflight {
             return Vec::new();
         };
         let can_run = |query: &Query| !matches!(&query.target, QueryTarget::Member(name) if !self.inputs.is_reachable(&name.into()));
-        let pending = self.members.iter().take(self.queried).filter(|name| preflight.sample(name).is_none());
+        let pending = self.members.iter().take(self.queried).filter(|name| preflight.result(name).is_none());
         let mut requests: Vec<_> = pending.filter_map(|name| preflight.request(name)).collect();
         requests.retain(|request| request.queries.iter().all(can_run));
         if requests.is_empty() {
             requests = self.running_version().requests();
-            requests.retain(|one| one.queries.iter().all(can_run) && !self.inputs.samples.contains_key(&one.key));
+            requests.retain(|one| one.queries.iter().all(can_run));
         }
         requests
     }
@@ -142,19 +140,23 @@ impl StagePreflight {
         RunningVersion { run: &self.run, members, inputs: &self.inputs }
     }
 
-    fn report(&self, samples: &Samples, state: &RolloutState, plan: &mut PlanResponse) {
-        for (finding, position, diagnosis) in self.findings(samples) {
+    fn report(&self, state: &RolloutState, plan: &mut PlanResponse) {
+        let stage = PlannedStage { run: &self.run, members: &self.members, inputs: &self.inputs };
+        let findings = [
+            (PreflightFinding::PlaceholderUnresolved, self.describe_unresolved()),
+            (PreflightFinding::QueryRejected, stage.describe_finding(PreflightFinding::QueryRejected)),
+            (PreflightFinding::SourceUnreachable, stage.describe_finding(PreflightFinding::SourceUnreachable)),
+        ];
+        for (finding, found) in findings {
+            let Some((first, diagnosis)) = found else { continue };
             let waiting = WaitingOn::Preflight { finding, diagnosis };
-            if position < self.first_step {
+            if self.members.iter().take(self.first_step).any(|name| name == first) {
                 waiting.block_start(plan, &self.inputs);
             } else {
                 waiting.warn_of_hold(plan, &self.inputs);
             }
         }
-        let preflight_of = |name| samples.get(&preflight_key(name)).filter(|sample| sample.total_is_empty);
-        let lacking: Vec<&MemberName> = self.members.iter().filter(|name| preflight_of(name).is_some()).collect();
-        if let Some(sample) = lacking.first().and_then(|name| preflight_of(name)) {
-            let diagnosis = describe_missing_series(&self.run, &lacking, sample, &self.inputs);
+        if let Some((_, diagnosis)) = stage.describe_finding(PreflightFinding::NoRequestMetrics) {
             let waiting = WaitingOn::Preflight { finding: PreflightFinding::NoRequestMetrics, diagnosis };
             plan.warnings.push(format!(
                 "a first installation can start, but if the workload already runs, a run would hold: {}: {}",
@@ -162,12 +164,11 @@ impl StagePreflight {
                 waiting.message_with_steps(&RolloutName::from(&plan.name), &self.inputs)
             ));
         }
-        plan.warnings.extend(gate_warnings(&self.run, samples, &self.inputs));
-        plan.warnings.extend(self.describe_failing_members(samples, state));
-        plan.warnings.extend(self.running_version().warnings(samples));
-        super::measurements::add_measurements(&self.run, &self.members, &self.inputs, plan);
-        super::pauses::add_estimate(&self.run, &self.inputs, plan);
-        if self.members.len() > self.queried && !samples.is_empty() {
+        plan.warnings.extend(gate_warnings(&self.run, &self.inputs));
+        plan.warnings.extend(stage.describe_failing_members(state));
+        plan.warnings.extend(describe_running_version(&self.running_version()));
+        stage.add_measurements(plan);
+        if self.members.len() > self.queried && !self.inputs.evidence.is_empty() {
             plan.notes.push(format!(
                 "the preflight queried only the first {} clusters{}",
                 self.queried,
@@ -176,43 +177,11 @@ impl StagePreflight {
         }
     }
 
-    /// Returns a warning about the members that a run would postpone (rule 91).
-    fn describe_failing_members(&self, samples: &Samples, state: &RolloutState) -> Option<String> {
-        // A plan always reads ten minutes. After a recent rollback, they include errors that a run would not count.
-        let settled = self.members.iter().filter(|name| is_settled(name, state, self.inputs.now));
-        let faults = settled.filter_map(|name| Some((name, samples.get(&preflight_key(name))?.find_fault()?)));
-        let (names, faults): (Vec<_>, Vec<_>) = faults.unzip();
-        Some(format!(
-            "the update of {} would wait with {} until it recovers ({} on {}); to ship a fix, resume or expedite the run",
-            format::named_clusters(&names),
-            crds::Reason::BaselineFailing,
-            faults.first()?,
-            names.first()?
-        ))
-    }
-
-    /// Returns each kind of finding, with the position of its first member and its description.
-    fn findings(&self, samples: &Samples) -> Vec<(PreflightFinding, usize, Diagnosis)> {
-        let position = |member: &MemberName| self.members.iter().position(|name| name == member);
-        let unresolved = || {
-            let problem = |name: &&MemberName| self.run.find_unresolved(name, None, &self.inputs);
-            let names: Vec<&MemberName> = self.members.iter().filter(|name| problem(name).is_some()).collect();
-            let diagnosis = problem(names.first()?)?.with_context(&format!("on {}", format::named_clusters(&names)));
-            Some((PreflightFinding::PlaceholderUnresolved, position(names.first()?)?, diagnosis))
-        };
-        let failed = |finding: PreflightFinding| {
-            let found = samples.iter().filter(|(key, sample)| {
-                key.metric == PREFLIGHT_SERIES && PreflightFinding::of(sample.verdict) == Some(finding)
-            });
-            let mut found: Vec<_> = found.filter_map(|(key, sample)| Some((key.member.as_ref()?, sample))).collect();
-            found.sort_by_key(|(name, _)| position(name));
-            let names: Vec<&MemberName> = found.iter().map(|(name, _)| *name).collect();
-            let (first, sample) = found.first()?;
-            Some((finding, position(first)?, describe_preflight(&names, sample)))
-        };
-        [unresolved(), failed(PreflightFinding::QueryRejected), failed(PreflightFinding::SourceUnreachable)]
-            .into_iter()
-            .flatten()
-            .collect()
+    /// Describes the members on which a placeholder has no value, and returns the first of them.
+    fn describe_unresolved(&self) -> Option<(&MemberName, Diagnosis)> {
+        let problem = |name: &&MemberName| self.run.find_unresolved(name, None, &self.inputs);
+        let names: Vec<&MemberName> = self.members.iter().filter(|name| problem(name).is_some()).collect();
+        let diagnosis = problem(names.first()?)?.with_context(&format!("on {}", format::named_clusters(&names)));
+        Some((names.first()?, diagnosis))
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AssignedWorkload, Intent, ReportOutcome, Revision};
 
-use crate::analysis::live_images::unreached_images;
+use crate::analysis::probe::images::unreached_images;
 use crate::common::MemberName;
 use crate::model::content::MemberContent;
 use crate::model::{Inputs, Rollout, RolloutState, Target};

@@ -2,7 +2,7 @@
 
 use crds::{Payload, PlanResponse, PlannedVariables};
 
-use crate::analysis::preflight::PreflightFinding;
+use crate::analysis::assess::preflight::PreflightFinding;
 use crate::common::{MemberName, format};
 use crate::model::Inputs;
 use crate::model::variables::resolve_variables;

@@ -6,12 +6,12 @@ use crds::{ActionKind, Revision, RunStatus};
 
 use crate::action_checks::retry::{RetrySpec, check_retry};
 use crate::action_checks::{
-    RestoredHub, ResumeEffect, RollbackEffect, Waiver, check_abort, check_expedite, check_not_deleted, check_resume,
+    RestoredHub, ResumeEffect, RollbackEffect, check_abort, check_expedite, check_not_deleted, check_resume,
     check_rollback,
 };
-use crate::analysis::GateEvaluation;
+use crate::analysis::assess::report::GateReport;
 use crate::common::RunNumber;
-use crate::model::Run;
+use crate::model::{Run, Waiver};
 use crate::planning::next_run::queued_revision;
 use crate::progress::view::RolloutView;
 use crate::waiting::WaitingOn;
@@ -25,11 +25,11 @@ pub(super) struct AvailableActions<'a> {
 
 impl<'a> AvailableActions<'a> {
     /// Checks the revisions of all runs and of the spec. `waiting` is what the rollout waits for, and `gates` has the
-    /// evaluations of the runs in progress.
+    /// reports of the runs in progress.
     pub fn new(
         view: RolloutView<'a>,
         waiting: Option<&WaitingOn>,
-        gates: &BTreeMap<&Revision, GateEvaluation>,
+        gates: &BTreeMap<&Revision, GateReport<'_>>,
     ) -> Self {
         let RolloutView { state, inputs, .. } = view;
         let mut revisions: BTreeSet<&Revision> = state.runs.iter().map(|run| &run.revision).collect();
@@ -115,7 +115,7 @@ fn desired_revision(view: RolloutView<'_>) -> Option<&Revision> {
     view.inputs.desired.rollout()?.revision()
 }
 
-fn list_revision_actions(revision: &Revision, gate: Option<&GateEvaluation>, view: RolloutView<'_>) -> Vec<ActionKind> {
+fn list_revision_actions(revision: &Revision, gate: Option<&GateReport<'_>>, view: RolloutView<'_>) -> Vec<ActionKind> {
     let RolloutView { state, inputs, .. } = view;
     let mut actions = Vec::new();
     if let Ok(RollbackEffect::RejectRun(_) | RollbackEffect::RejectRevision) = check_rollback(revision, state) {

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use crds::{ClusterStatus, ReportOutcome};
 
 use super::StatusView;
-use crate::analysis::delayed::describe_delay;
+use crate::analysis::assess::delayed::find_delay;
+use crate::analysis::describe::delays::describe_delay;
 use crate::common::{MAX_CLUSTERS_IN_STATUS, MemberName, ShortList, format};
 use crate::holds::rollback::describe_remaining;
 use crate::model::{MemberPhase, MemberRecord, Run};
@@ -233,7 +234,7 @@ fn add_delayed_members(view: &StatusView<'_>, list: &mut ClusterList) {
         // A closed window explains more than the delay does.
         let is_blocked = |name: &&MemberName| live.category_of(name) == Some(Category::WindowClosed);
         for name in live.delayed().filter(|name| !is_blocked(name)).take(MAX_CLUSTERS_IN_STATUS) {
-            let Some(delay) = describe_delay(live, name) else { continue };
+            let Some(delay) = find_delay(live, name).map(describe_delay) else { continue };
             let state = match (delay.is_retry, delay.is_baseline_failing) {
                 (true, _) => "Retrying",
                 (false, true) => "BaselineFailing",

@@ -5,7 +5,7 @@ use crds::{Reason, WaitKind};
 
 use super::reason::degraded_after_success;
 use super::{ConditionSummary, StatusView};
-use crate::analysis::warnings::readiness_probe_warning;
+use crate::analysis::describe::warnings::readiness_probe_warning;
 use crate::common::{MemberName, format};
 use crate::holds::rollback::incomplete_rollback;
 use crate::model::stability::Instability;

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::analysis::window::window_failure;
+use crate::analysis::assess::report::GateReport;
+use crate::analysis::describe::window::{describe_only_reported, describe_window_problem};
 use crate::common::{MemberName, ShortList, format};
 use crate::holds::cleanup::check_cleanup;
 use crate::holds::members::{
@@ -225,7 +226,11 @@ fn cluster_mismatch(view: RolloutView<'_>) -> Option<WaitingOn> {
 /// Returns the waiting reason for a failure in the rollback window that does not start a rollback.
 pub(crate) fn degraded_after_success(state: &RolloutState, inputs: &Inputs) -> Option<WaitingOn> {
     let run = state.run_in_window()?;
-    let failure = window_failure(state, inputs)?;
-    let reason = failure.no_rollback_reason?;
-    Some(WaitingOn::DegradedAfterSuccess { revision: run.revision.clone(), cause: failure.evaluation.text, reason })
+    let failure = GateReport::of(run, state, inputs).window_failure()?;
+    let reason = describe_only_reported(failure.only_reported?);
+    Some(WaitingOn::DegradedAfterSuccess {
+        revision: run.revision.clone(),
+        cause: describe_window_problem(&failure.problem),
+        reason,
+    })
 }

@@ -9,8 +9,9 @@ use crds::{Payload, PodCanaryStatus, ReportOutcome, Revision, Verdict};
 
 use super::policy::format_block;
 use super::{PayloadDescription, WaitingOn};
-use crate::analysis::holds::GateHold;
-use crate::analysis::{MissingSource, PreflightFinding, SourceKind};
+use crate::analysis::assess::preflight::PreflightFinding;
+use crate::analysis::describe::hold::explain_hold;
+use crate::analysis::sources::{MissingSource, SourceKind};
 use crate::common::{MemberName, RolloutName, RunNumber, ShortList, StageName, Timestamp, format};
 use crate::gate::Address;
 use crate::model::{Problem, RolloutState, TemplateProblem};
@@ -268,7 +269,7 @@ impl WaitingOn {
             Self::CheckInconclusive { text } => format!("Gate inconclusive: {text}."),
             Self::Preflight { finding, diagnosis } => format_preflight(*finding, &diagnosis.text),
             Self::Delayed { members, delay, .. } => format_delay(members, &delay.text),
-            Self::GateHold { hold, text, .. } => format_gate_hold(*hold, text),
+            Self::GateHold { hold, text, .. } => format!("{}: {text}.", explain_hold(*hold).headline),
             Self::GateUnconfigured => {
                 "Cannot evaluate the gate after the pause: no metric source is configured.".to_owned()
             }
@@ -328,18 +329,6 @@ fn format_dependency(wait: &DependencyWait) -> String {
             "Waiting a few seconds for dependencies that are applied at the same time".to_owned()
         }
     }
-}
-
-fn format_gate_hold(hold: GateHold, text: &str) -> String {
-    let summary = match hold {
-        GateHold::UnchangedFailing => "The revision may have broken the old version",
-        GateHold::NoData => "The request metrics have stopped",
-        GateHold::TrafficDropped => "Traffic dropped after the update",
-        GateHold::PodCanaryNoTraffic => "Too few requests reach the canary pods",
-        GateHold::SlowerThanBaseline => "Slower than before the update",
-        GateHold::EarlierStageFailing => "Failing only in an earlier stage",
-    };
-    format!("{summary}: {text}.")
 }
 
 /// Returns the message for a preflight that is running or has failed.

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use crds::ReportOutcome;
 
 use super::*;
-use crate::analysis::SourceKind;
+use crate::analysis::assess::hold::GateHold;
+use crate::analysis::sources::SourceKind;
 use crate::gate::queries::template::UnresolvedPlaceholder;
 use crate::model::{Policy, ProblemScope};
 

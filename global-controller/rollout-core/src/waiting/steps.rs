@@ -4,9 +4,11 @@ use crds::ActionKind::{Abort, Resume, Retry};
 use crds::{ActionKind, NextStep, ReportOutcome, Revision, Verdict};
 
 use super::WaitingOn;
-use crate::analysis::delayed::Delay;
-use crate::analysis::holds::GateHold;
-use crate::analysis::{MissingSource, PreflightFinding, SourceKind};
+use crate::analysis::assess::hold::GateHold;
+use crate::analysis::assess::preflight::PreflightFinding;
+use crate::analysis::describe::delays::Delay;
+use crate::analysis::describe::hold::{HoldText, explain_hold};
+use crate::analysis::sources::{MissingSource, SourceKind};
 use crate::common::diagnosis::next_step;
 use crate::common::{MemberName, RolloutName};
 use crate::model::{Problem, ProblemScope, TemplateProblem};
@@ -306,18 +308,10 @@ impl Steps<'_> {
             .advise("To keep the change instead, release it through this rollout")
     }
 
-    fn for_gate_hold(self, hold: GateHold) -> Self {
-        match hold {
-            GateHold::UnchangedFailing => self
-                .advise("Look for a change that the revision made to something shared, such as a schema. The run continues by itself if the clusters recover")
-                .run_action("If they need the revision, or the cause is elsewhere", Resume),
-            GateHold::NoData => self
-                .advise("Check whether the pods hang, and whether their metrics reach Prometheus. The run continues by itself when the metrics return")
-                .command("To continue without the cluster", CORDON),
-            GateHold::TrafficDropped => self.advise("Check whether the requests hang").run_action("If the drop is expected", Resume),
-            GateHold::PodCanaryNoTraffic => self.run_action("If that is expected, as with long-lived connections", Resume),
-            GateHold::SlowerThanBaseline | GateHold::EarlierStageFailing => self.run_action("If the revision is not the cause", Resume),
-        }
+    fn for_gate_hold(mut self, hold: GateHold) -> Self {
+        let HoldText { advice, way_out, .. } = explain_hold(hold);
+        self.list.extend(advice.map(|advice| next_step(advice, None)));
+        if hold.waiver().is_some() { self.run_action(way_out, Resume) } else { self.command(way_out, CORDON) }
     }
 
     fn for_preflight(self, finding: PreflightFinding) -> Self {

@@ -7,8 +7,8 @@ use std::sync::{Arc, PoisonError};
 
 use crds::{Fence, GateMode, Intent, RolloutAssignment, RolloutAssignmentSpec};
 use rollout_core::{
-    Command, Decision, DesiredState, GateSettings, HubInfo, Inputs, MemberInfo, Reachability, ReceivedAlerts,
-    RolloutState, RunNumber, Samples, TimeDelta, Timestamp, decide, lint_decision,
+    Command, Decision, DesiredState, Evidence, GateSettings, HubInfo, Inputs, MemberInfo, Reachability, ReceivedAlerts,
+    RolloutState, RunNumber, TimeDelta, Timestamp, decide, lint_decision,
 };
 
 use super::check::{Guarantee, find_violation, is_stage_open};
@@ -46,7 +46,7 @@ pub fn inputs(fleet: &Fleet, state: &State, now: Timestamp) -> Inputs {
         reports: reports.collect(),
         claims: state.committed.claims.clone(),
         actions: action_info(fleet, state).into_iter().collect(),
-        samples: Samples::new(),
+        evidence: Evidence::default(),
         alerts: ReceivedAlerts::new(),
         gates: Arc::new(GateSettings { when_unconfigured: GateMode::TimerOnly, ..GateSettings::default() }),
         hub_fresh: true,

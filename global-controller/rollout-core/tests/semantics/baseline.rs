@@ -161,9 +161,14 @@ fn rule_82_leader_that_has_not_listed_the_members_yet_keeps_their_baselines() {
     assert_eq!(rollout_core::measurements_due(&sim.state, &inputs).obsolete, []);
 }
 
-/// Returns the metrics that have samples.
-fn stored_metrics(sim: &Simulation) -> Vec<&str> {
-    let mut metrics: Vec<_> = sim.samples.keys().map(|key| key.metric.as_str()).collect();
+/// Returns the names of the stored facts.
+fn stored_metrics(sim: &Simulation) -> Vec<String> {
+    let rollout_core::Evidence { series, preflights, data_ends, .. } = &sim.evidence;
+    let mut keys: Vec<_> = preflights.keys().cloned().map(rollout_core::FactKey::Preflight).collect();
+    keys.extend(data_ends.keys().cloned().map(rollout_core::FactKey::DataEnd));
+    keys.extend(series.keys().cloned().map(rollout_core::FactKey::Series));
+    let mut metrics: Vec<_> = keys.iter().map(rollout_core::FactKey::encode).collect();
+    metrics.sort();
     metrics.dedup();
     metrics
 }
@@ -177,11 +182,11 @@ fn rule_82_only_the_baselines_outlive_a_run_and_its_rollback_window() {
         assert_eq!(sim.status.phase, Some(phase));
         if phase == Phase::Succeeded {
             sim.serve(300, |_| usual());
-            assert!(stored_metrics(&sim).contains(&"success-rate"), "the window still needs its evidence");
+            assert!(stored_metrics(&sim).contains(&"success-rate".to_owned()), "the window still needs its evidence");
         }
         sim.serve(900, |_| usual());
         assert_eq!(stored_metrics(&sim), ["_preflight"]);
-        assert!(!rollout_core::needs_cleanup(&sim.state, &sim.samples));
+        assert!(!rollout_core::needs_cleanup(&sim.state, &sim.evidence));
     }
 }
 

@@ -8,7 +8,7 @@ use rollout_core::MemberName;
 use crate::pod_canary::running_pods;
 use crate::simulation::metrics::{canaries, configured, of_thousand, plan};
 use crate::simulation::policies::freeze;
-use crate::simulation::service::{Load, Pods};
+use crate::simulation::service::{Ingestion, Load, Pods};
 use crate::simulation::stages::{APPROVAL, staged};
 use crate::simulation::{Simulation, Spec, events};
 
@@ -175,7 +175,7 @@ fn rule_91_errors_of_draining_pods_do_not_delay_the_next_release_which_still_has
         sim.serve(20, burst_on("m01", 0.05));
         sim.serve(seconds, calm);
         // Without the baseline from before v2, only the time since the rollback is left.
-        sim.samples = rollout_core::Samples::new();
+        sim.evidence = rollout_core::Evidence::default();
         sim.release_image("v3");
         assert_eq!(tag(&sim, 0), "v3", "after {seconds}s: {}", sim.message());
         sim.serve_until(900, has_ended, |pods| if pods.tag == "v3" { Load::new(20.0, 1000.0) } else { usual() });
@@ -303,6 +303,20 @@ fn rule_92_release_that_breaks_a_shared_dependency_is_rolled_back_for_good() {
         }
         assert_all(&sim, "RetryRequired", "v1");
     }
+}
+
+#[test]
+fn rule_92_unchanged_clusters_whose_data_stops_while_one_waits_for_its_retry_count_as_failing() {
+    let mut sim = rollout(4, "[{setWeight: 75, pause: 900}]", calm);
+    let stall = Ingestion { member: Some("m04".to_owned()), stall: 720..HOUR, ..Ingestion::default() };
+    sim.service.as_mut().unwrap().ingestion = Some(stall);
+    sim.serve(240, calm);
+    sim.serve(60, burst_on("m02", 0.2));
+    sim.assert_fleet("MemberRetry", "v2 v1 v2 v1");
+    // The data of m04 is five minutes old before the retry of m02 is due.
+    sim.serve(210, calm);
+    assert_eq!((sim.phase(), sim.running_tags().as_str()), (Phase::RolledBack, "v1 v1 v1 v1"));
+    assert_eq!(sim.status.quarantined_revisions, []);
 }
 
 #[test]

@@ -140,7 +140,7 @@ fn rule_67_job_is_canceled_when_the_analysis_drops_it() {
     sim.run_for(3);
     sim.edit(|spec| spec.analysis = Some("{alerts: {match: {severity: critical}}}".to_owned()));
     sim.settle();
-    let is_obsolete = |sim: &Simulation| sim.due_measurements().obsolete.iter().any(|key| key.metric == "smoke");
+    let is_obsolete = |sim: &Simulation| sim.due_measurements().obsolete.iter().any(|key| key.encode() == "smoke");
     assert!(!is_obsolete(&sim));
     assert_eq!(operations(&mut sim, 5), [Cancel]);
     assert!(is_obsolete(&sim));

@@ -29,7 +29,7 @@ fn mid_wave(analysis: &str) -> Simulation {
     sim
 }
 
-fn rate_key(member: &str) -> rollout_core::SampleKey {
+fn rate_key(member: &str) -> rollout_core::SeriesKey {
     key("success-rate", Some(member))
 }
 
@@ -37,7 +37,7 @@ fn rate_key(member: &str) -> rollout_core::SampleKey {
 fn rule_29_failure_during_a_wave_rolls_back_immediately() {
     let mut sim = mid_wave("{interval: 10}");
     sim.run_for(15);
-    assert_eq!((sim.reason(), sim.samples[&rate_key("m1")].passed), ("MemberHealth", 1));
+    assert_eq!((sim.reason(), sim.evidence.series[&rate_key("m1")].passed), ("MemberHealth", 1));
     sim.stub_metric("success-rate", Some("m1"), of_thousand(900.0));
     let lines = sim.run_for(10);
     let started = lines.iter().find(|line| line.contains("RollbackStarted")).unwrap();
@@ -103,7 +103,7 @@ fn rule_27_no_data_in_a_wave_does_not_hold_the_run() {
     }
     sim.agents.get_mut("m4").unwrap().never_healthy = true;
     sim.run_for(60);
-    assert_eq!((sim.reason(), sim.samples[&rate_key("m1")].unknown), ("MemberHealth", 6));
+    assert_eq!((sim.reason(), sim.evidence.series[&rate_key("m1")].unknown), ("MemberHealth", 6));
     sim.agents.get_mut("m4").unwrap().never_healthy = false;
     sim.settle();
     assert_eq!(sim.reason(), "Soak");
@@ -169,13 +169,13 @@ fn samples_from_another_run_or_analysis_are_discarded() {
     let mut sim = mid_wave("{interval: 10, failureLimit: 1}");
     sim.stub_metric("success-rate", Some("m1"), of_thousand(900.0));
     sim.run_for(10);
-    assert_eq!(sim.samples[&rate_key("m1")].failed, 1);
+    assert_eq!(sim.evidence.series[&rate_key("m1")].failed, 1);
     sim.edit(|spec| spec.analysis = Some("{interval: 10, failureLimit: 2}".to_owned()));
     sim.run_for(20);
-    assert_eq!((sim.samples[&rate_key("m1")].failed, sim.reason()), (2, "MemberHealth"));
+    assert_eq!((sim.evidence.series[&rate_key("m1")].failed, sim.reason()), (2, "MemberHealth"));
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.run_for(10);
-    let sample = &sim.samples[&rate_key("m1")];
+    let sample = &sim.evidence.series[&rate_key("m1")];
     assert_eq!((sample.gate.run.get(), sample.failed), (3, 1));
 }
 
@@ -194,7 +194,7 @@ fn fleet_wide_metric_does_not_wait_for_the_last_member() {
         sim.measure();
         sim.decide();
     }
-    assert_eq!(sim.samples[&key("queue", None)].passed, 1);
+    assert_eq!(sim.evidence.series[&key("queue", None)].passed, 1);
     sim.agents.get_mut("m4").unwrap().never_healthy = true;
     sim.stub_metric("queue", None, single_value(2.0));
     sim.run_for(30);

@@ -1,7 +1,7 @@
 //! The default gate: which workloads it measures, and how it judges their requests.
 
 use crds::{Phase, QueryResult};
-use rollout_core::{DefaultRate, Outlook, PlanPreflight, Samples, preview};
+use rollout_core::{DefaultRate, Evidence, Outlook, PlanPreflight, preview};
 
 use crate::simulation::Simulation;
 use crate::simulation::metrics::{canaries, no_series, of_thousand, plan, single_value};
@@ -226,15 +226,15 @@ fn rule_26_request_metrics_are_unknown_if_a_member_was_not_queried() {
     for (skipped, expected) in [("none", crds::RequestMetrics::Absent), ("m4", crds::RequestMetrics::Unknown)] {
         let mut planned = preview(&sim.state, rollout, &inputs);
         let preflight = PlanPreflight::of(&planned, &sim.state, rollout, &inputs).unwrap();
-        let mut samples = Samples::new();
+        let mut evidence = Evidence::default();
         for _ in 0..PlanPreflight::MAX_ROUNDS {
-            for request in preflight.requests(&samples) {
+            for request in preflight.requests(&evidence) {
                 let results: Vec<_> = request.queries.iter().map(|query| answer(&query.text)).collect();
-                let sample = request.record_results(&Samples::new(), &results);
-                samples.extend(sample.filter(|(key, _)| key.member != Some(skipped.into())));
+                let sample = rollout_core::record_results(&request, &Evidence::default(), &results);
+                evidence.extend(sample.filter(|fact| fact.key().member() != Some(&skipped.into())));
             }
         }
-        preflight.report(&samples, &mut planned);
+        preflight.report(&evidence, &mut planned);
         assert_eq!(planned.measurements[0].request_metrics, expected, "{skipped}");
     }
 }

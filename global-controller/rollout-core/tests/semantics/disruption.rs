@@ -97,7 +97,7 @@ fn rule_28_disruption_holds_the_gate_and_keeps_its_window() {
     report(&mut sim, HEALTHY);
     sim.advance(10);
     let requests = sim.due_measurements().requests;
-    let request = requests.iter().find(|request| request.key.member.as_deref() == Some("m1")).unwrap();
+    let request = requests.iter().find(|request| request.key().member() == Some(&"m1".into())).unwrap();
     assert_eq!(request.window_seconds, 335);
     sim.run_for(10);
     assert_eq!(sim.applied_members().len(), 2, "the missed measurements are still required");

@@ -24,8 +24,11 @@ fn every_query_is_sent_to_every_updated_member() {
     sim.advance(10);
     let due = sim.due_measurements().requests;
     let queried: Vec<_> =
-        due.iter().map(|measurement| (measurement.key.clone(), measurement.queries[0].target.clone())).collect();
-    let on_members = |metric| ["m1", "m2"].map(|name| (key(metric, Some(name)), QueryTarget::Member(name.to_owned())));
+        due.iter().map(|measurement| (measurement.key(), measurement.queries[0].target.clone())).collect();
+    let on_members = |metric| {
+        ["m1", "m2"]
+            .map(|name| (rollout_core::FactKey::Series(key(metric, Some(name))), QueryTarget::Member(name.to_owned())))
+    };
     assert_eq!(queried, [on_members("queue"), on_members("success-rate")].concat());
     sim.stub_metric("queue", Some("m2"), single_value(9.0));
     sim.run_for(30);

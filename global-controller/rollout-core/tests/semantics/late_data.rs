@@ -114,10 +114,10 @@ fn rule_95_data_that_stays_too_old_is_not_checked_in_a_loop() {
         let end = crds::QueryResult::Values(vec![(sim.now - secs(360) - Timestamp::EPOCH).as_secs_f64()]);
         let mut ends = Vec::new();
         for mut request in sim.due_measurements().requests {
-            assert_eq!(request.check_data(std::slice::from_ref(&end), &mut ends), DataState::Late);
+            assert_eq!(rollout_core::check_data(&mut request, std::slice::from_ref(&end), &mut ends), DataState::Late);
         }
         assert!(!ends.is_empty());
-        sim.samples.extend(ends);
+        sim.evidence.extend(ends);
         assert_eq!(sim.due_measurements().requests, []);
     }
 }

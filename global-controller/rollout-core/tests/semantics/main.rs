@@ -70,6 +70,7 @@ mod outage;
 mod outlook;
 mod overrides;
 mod partial;
+mod past_release;
 mod pausing;
 mod payload;
 mod pipeline;

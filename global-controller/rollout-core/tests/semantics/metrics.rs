@@ -19,7 +19,7 @@ fn rule_09_pause_passes_on_measurements_and_reports_them() {
     assert_eq!(events(&lines, "GatePassed"), [expected]);
     sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
-    assert_eq!(sim.samples[&key("success-rate", Some("m1"))].passed, 6);
+    assert_eq!(sim.evidence.series[&key("success-rate", Some("m1"))].passed, 6);
     let gate = sim.summary().status.gate.unwrap();
     assert_eq!(gate.verdict, Some(Verdict::Pass), "the last verdict remains in the status");
     assert!(gate.message.contains("(100%, minimum 99.5%, 1000 requests)"), "{}", gate.message);
@@ -202,7 +202,7 @@ fn rule_11_measuring_continues_while_paused_and_a_failure_rolls_back() {
     sim.edit(|spec| spec.paused = true);
     sim.run_for(100);
     assert_eq!(sim.reason(), "Paused");
-    assert!(sim.samples[&key("success-rate", Some("m1"))].passed >= 9);
+    assert!(sim.evidence.series[&key("success-rate", Some("m1"))].passed >= 9);
     sim.stub_on_updated("success-rate", &of_thousand(0.0));
     sim.run_for(10);
     assert_eq!(sim.phase(), Phase::RolledBack);
@@ -232,7 +232,7 @@ fn rule_01_changed_analysis_restarts_the_pause() {
     assert_eq!(events(&lines, "RunStarted").len(), 1);
     sim.run_for(59);
     assert_eq!(sim.reason(), "Pause");
-    assert_eq!(sim.samples[&key("success-rate", Some("m1"))].passed, 11, "earlier measurements are discarded");
+    assert_eq!(sim.evidence.series[&key("success-rate", Some("m1"))].passed, 11, "earlier measurements are discarded");
     sim.run_for(1);
     sim.run_through_soak();
     assert_eq!(sim.reason(), "done");
@@ -308,7 +308,7 @@ fn rule_25_baseline_that_reaches_the_update_holds_until_its_offset_is_increased(
     assert_eq!(canaries(60, &analysis("30s")).reason(), "Invalid");
     let mut sim = canaries(60, &analysis("10m"));
     sim.run_for(590);
-    assert_eq!(sim.samples[&key("errors", None)].verdict, Verdict::Pass);
+    assert_eq!(sim.evidence.series[&key("errors", None)].verdict, Verdict::Pass);
     sim.run_for(600);
     assert_eq!(sim.reason(), "GateInconclusive");
     sim.edit(|spec| spec.analysis = Some(analysis("1d")));
@@ -423,7 +423,7 @@ fn samples_from_an_earlier_gate_are_ignored() {
     sim.edit(|spec| spec.image = Some("v3".to_owned()));
     sim.run_for(59);
     assert_eq!(sim.reason(), "Pause");
-    let sample = &sim.samples[&key("success-rate", Some("m1"))];
+    let sample = &sim.evidence.series[&key("success-rate", Some("m1"))];
     assert_eq!((sample.gate.run.get(), sample.passed), (2, 5));
 }
 

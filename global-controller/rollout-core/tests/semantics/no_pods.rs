@@ -17,7 +17,7 @@ fn rule_19_member_scaled_to_zero_is_excluded_from_the_gate() {
     let lines = sim.run_for(60);
     sim.run_through_soak();
     assert_eq!(sim.reason(), "done", "{lines:?}");
-    assert!(!sim.samples.contains_key(&key("success-rate", Some("m1"))), "the member is not queried");
+    assert!(!sim.evidence.series.contains_key(&key("success-rate", Some("m1"))), "the member is not queried");
     assert!(
         lines.iter().any(|line| line.contains("Gate passed: metric success-rate passed on cluster m2")),
         "{lines:?}"

@@ -2,7 +2,7 @@
 
 use crds::{MeasurementRound, Phase};
 use rollout_core::{
-    CompletedMeasurement, OldPeriod, Outlook, StepPosition, build_round, list_old_version_queries,
+    CompletedMeasurement, OldPeriod, Outlook, StepPosition, build_rounds, list_old_version_queries,
     list_remaining_rollbacks, list_steps,
 };
 
@@ -50,14 +50,14 @@ fn next_round(sim: &mut Simulation, load: fn(Pods<'_>) -> Load) -> MeasurementRo
             .iter()
             .map(|query| service.evaluate(&query.text, request.at, request.at).unwrap())
             .collect();
-        let sample = request.record_results(&sim.samples, &results);
+        let sample = rollout_core::record_results(request, &sim.evidence, &results);
         measured.push((request, results, sample));
     }
     let completed: Vec<_> = measured
         .iter()
-        .map(|(request, results, sample)| CompletedMeasurement { request, results, sample: sample.as_ref() })
+        .map(|(request, results, sample)| CompletedMeasurement { request, results, fact: sample.as_ref() })
         .collect();
-    build_round(&completed).unwrap()
+    build_rounds(&completed, &sim.evidence).remove(0).round
 }
 
 #[test]

@@ -121,13 +121,14 @@ fn rule_81_member_that_no_run_has_reached_shows_its_images() {
     assert!(sim.state.has_unreached_members());
     let [lookup] = rollout_core::image_lookups(&sim.state, &sim.inputs()).try_into().unwrap();
     assert_eq!((lookup.member.as_str(), lookup.workload.images.len()), ("eu1", 0));
-    sim.samples.extend(lookup.record(r#"{"app":"shop:v1"}"#, &sim.state, &sim.inputs()));
+    let found = rollout_core::LiveImages { images: Some(crate::simulation::images("v1")) };
+    sim.evidence.extend(lookup.record(found.clone(), &sim.evidence));
     sim.run_for(40);
     assert_eq!(
         rollout_core::unreached_images(&"eu1".into(), &sim.inputs()),
         Some([("app".into(), "shop:v1".into())].into())
     );
-    assert_eq!(lookup.record(r#"{"app":"shop:v1"}"#, &sim.state, &sim.inputs()), None);
+    assert_eq!(lookup.record(found, &sim.evidence), None);
     sim.apply_action(Approve, "v2");
     sim.run_for(20);
     assert_eq!(

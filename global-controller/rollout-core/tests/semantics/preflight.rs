@@ -169,7 +169,7 @@ fn rule_26_preflight_queries_only_the_next_members() {
     let mut sim = Simulation::with_fleet(20, spec);
     sim.gates = configured();
     assert_state(&mut sim, 15, "MemberHealth", 3);
-    let preflights: Vec<_> = sim.samples.keys().filter(|key| key.metric == "_preflight").collect();
+    let preflights: Vec<_> = sim.evidence.preflights.keys().filter(|key| key.unchanged_in.is_none()).collect();
     assert!(preflights.len() <= 7, "{preflights:?}");
 }
 
@@ -204,7 +204,7 @@ fn rule_26_no_preflight_if_no_query_would_run() {
     let mut sim = canaries(0, "{timerOnly: true}");
     sim.stub_preflight("m1", rejected());
     assert_state(&mut sim, 0, "done", 4);
-    assert!(sim.samples.is_empty());
+    assert!(sim.evidence.is_empty());
 }
 
 #[test]

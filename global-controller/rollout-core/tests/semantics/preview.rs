@@ -112,7 +112,7 @@ fn plan_shows_the_first_queries_of_each_gate() {
     sim.settle();
     sim.advance(10);
     let measurements = sim.due_measurements().requests;
-    let first = measurements.iter().find(|measurement| measurement.key.member.as_deref() == Some("m1")).unwrap();
+    let first = measurements.iter().find(|measurement| measurement.key().member() == Some(&"m1".into())).unwrap();
     let queries: Vec<&String> = first.queries.iter().map(|query| &query.text).take(2).collect();
     assert_eq!(gate.metrics[0].queries.iter().collect::<Vec<_>>(), queries);
     assert_eq!(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rollout_core::{MeasurementRequest, PlanPreflight, Query, Samples, preview};
+use rollout_core::{Evidence, MeasurementRequest, PlanPreflight, Query, preview};
 
 use crate::simulation::service::{Load, Pods};
 use crate::simulation::{Simulation, Spec};
@@ -65,7 +65,7 @@ fn preflight_counts_the_requests_of_each_period_once() {
     let sim = fleet("[{setWeight: 25, pause: 600}]");
     let (rollout, inputs) = (sim.rollout().unwrap(), sim.inputs());
     let plan = preview(&sim.state, rollout, &inputs);
-    let requests = PlanPreflight::of(&plan, &sim.state, rollout, &inputs).unwrap().requests(&Samples::new());
+    let requests = PlanPreflight::of(&plan, &sim.state, rollout, &inputs).unwrap().requests(&Evidence::default());
     let is_discovery = |query: &&Query| query.text.starts_with("floor(") || query.text.starts_with("count(");
     assert_eq!(count(queries_of(&requests).filter(|query| !is_discovery(query))), (8, 21));
     assert_eq!(count(queries_of(&requests).filter(is_discovery)), (7, 75));

@@ -42,7 +42,8 @@ fn selected_pods(query: &Query) -> String {
 /// Returns the pods that the queries for a metric select on a member.
 fn selections(sim: &Simulation, metric: &str, member: &str) -> Vec<String> {
     let requests = requests(sim);
-    let queries = requests.iter().filter(|request| request.key.metric == metric).flat_map(|request| &request.queries);
+    let queries =
+        requests.iter().filter(|request| request.key().encode() == metric).flat_map(|request| &request.queries);
     let wanted = queries.filter(|query| query.text.contains(&format!("cluster=\"{member}\"")));
     wanted.map(selected_pods).collect::<BTreeSet<_>>().into_iter().collect()
 }
@@ -106,7 +107,7 @@ fn rule_25_clusters_with_different_templates_share_their_queries() {
     }
     let mut batches = BTreeSet::new();
     let mut measured = 0;
-    for request in requests(&sim).iter().filter(|request| request.key.metric == "success-rate") {
+    for request in requests(&sim).iter().filter(|request| request.key().encode() == "success-rate") {
         let pattern = request.queries[0].member_pattern.as_ref().unwrap();
         assert!(selected_pods(&request.queries[0]).split('+').any(|template| template == pattern.value));
         batches.insert(pattern.marked.clone());

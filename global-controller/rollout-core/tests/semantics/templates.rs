@@ -61,7 +61,8 @@ fn rule_70_templates_keep_their_settings_unless_the_rollout_overrides_them() {
         sim.apply_template("a", &format!("from: Member, failureLimit: 2, metrics: [{{{ERRORS}, initialDelay: 5}}]"));
         sim.apply_template("b", "args: [{name: i, value: 20s}], interval: '{{args.i}}', successRate: {}");
         sim.settle();
-        let metrics = gate(&sim).metrics.iter().map(|rollout_core::Metric { name, source, schedule, .. }| {
+        let metrics = gate(&sim).metrics.iter().map(|metric| {
+            let rollout_core::Metric { name, source, schedule, .. } = metric.as_ref();
             let numbers =
                 [schedule.interval_seconds, schedule.initial_delay_seconds, schedule.failure_limit.unwrap_or_default()];
             format!("{name} {} {numbers:?}", source.name.as_deref().unwrap_or("member"))

@@ -1,7 +1,7 @@
 //! Gates with gaps: members whose agents are unreachable (rule 37), and a source that is behind (rule 27).
 
 use crds::{Phase, QueryResult};
-use rollout_core::{Reachability, Sample};
+use rollout_core::{Reachability, record_results};
 
 use crate::simulation::metrics::{canaries, key, no_series, of_thousand, single_value};
 use crate::simulation::service::Load;
@@ -119,10 +119,10 @@ fn rule_37_cluster_that_is_down_neither_rejects_nor_blocks_a_good_release() {
 fn rule_37_unreachable_members_pass_no_gate() {
     let mut sim = measured("");
     sim.edit(|spec| spec.max_unreachable = Some("2".to_owned()));
-    let before = sim.samples[&key("success-rate", Some("m1"))].clone();
+    let before = sim.evidence.series[&key("success-rate", Some("m1"))].clone();
     set_all(&mut sim, &UPDATED, Reachability::Unreachable);
     assert_eq!(events(&sim.run_for(900), "GatePassed"), [""; 0]);
-    assert_eq!(sim.samples[&key("success-rate", Some("m1"))], before);
+    assert_eq!(sim.evidence.series[&key("success-rate", Some("m1"))], before);
     set_all(&mut sim, &UPDATED, Reachability::Reachable);
     assert_eq!(sim.due_measurements().obsolete.len(), 2);
 }
@@ -152,14 +152,17 @@ fn rule_37_and_58_rollback_window_measures_unreachable_members() {
 
 /// Takes the due measurements, and stores them `seconds` later.
 fn run_slow_round(sim: &mut Simulation, seconds: i64) {
-    let before = sim.samples.clone();
+    let before = sim.evidence.clone();
     sim.measure();
-    let after = std::mem::replace(&mut sim.samples, before);
+    let after = std::mem::replace(&mut sim.evidence, before);
     sim.advance(seconds);
     sim.settle();
     assert_ne!(sim.phase(), Phase::Holding, "{}", sim.message());
+    sim.evidence = after.clone();
     let delay_seconds = u32::try_from(seconds).unwrap();
-    sim.samples = after.iter().map(|(key, one)| (key.clone(), Sample { delay_seconds, ..one.clone() })).collect();
+    for (key, sample) in after.series.iter() {
+        sim.evidence.series.insert(key.clone(), rollout_core::Sample { delay_seconds, ..sample.clone() });
+    }
     sim.settle();
 }
 
@@ -191,8 +194,8 @@ fn rule_26_expired_preflight_is_repeated_together_with_the_fresh_ones() {
         sim.advance(70);
         let requests = sim.due_measurements().requests;
         let results = vec![QueryResult::Values(vec![1.0]); requests[index].queries.len()];
-        let sample = requests[index].record_results(&sim.samples, &results);
-        sim.samples.extend(sample);
+        let sample = record_results(&requests[index], &sim.evidence, &results);
+        sim.evidence.extend(sample);
     }
     assert_eq!(sim.due_measurements().requests.len(), 2);
 }

@@ -48,8 +48,8 @@ fn rule_80_member_is_measured_on_the_workloads_of_its_variant() {
     let mut sim = with_variants("dev1 eu1");
     sim.set_analysis("{interval: 10, successRate: {}}");
     sim.run_for(15);
-    let keys: Vec<&str> = sim.samples.keys().map(|key| key.metric.as_str()).collect();
-    assert!(keys.contains(&"success-rate") && !keys.concat().contains("cache"), "{keys:?}");
+    let keys: Vec<String> = sim.evidence.series.keys().map(|key| key.name.to_string()).collect();
+    assert!(keys.iter().any(|key| key == "success-rate") && !keys.concat().contains("cache"), "{keys:?}");
 }
 
 #[test]

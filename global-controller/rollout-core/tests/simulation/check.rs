@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use crds::{Intent, Reason, RollbackMode, RolloutAssignmentSpec};
 use rollout_core::{
     AlertKind, AlertRule, Cause, Clock, Command, Decision, DesiredState, GateId, Inputs, MAX_CLUSTERS_IN_STATUS,
-    MIN_BATCH_SIZE, MemberName, MemberPhase, RolloutState, Run, RunPhase, SampleKey, Summary, TimeDelta, Timestamp,
-    decide, is_recovering, lint_decision, summarize, waiting_on,
+    MIN_BATCH_SIZE, MemberName, MemberPhase, RolloutState, Run, RunPhase, SeriesKey, Summary, TimeDelta, Timestamp,
+    View, decide, is_recovering, lint_decision, summarize, waiting_on,
 };
 
 use super::{Simulation, millis, secs};
@@ -144,10 +144,10 @@ impl Simulation {
                     && !record.idle
             }) && self.inputs().reachability(member) == rollout_core::Reachability::Reachable
         };
-        let counts = |key: &SampleKey| key.member.as_ref().is_none_or(is_measured);
+        let counts = |key: &SeriesKey| key.member.as_ref().is_none_or(is_measured);
         // Of several workloads, some may serve no requests.
-        let is_optional = |key: &SampleKey, sample: &rollout_core::Sample| {
-            key.metric.contains(':') && sample.verdict == crds::Verdict::NoData
+        let is_optional = |key: &SeriesKey, sample: &rollout_core::Sample| {
+            (key.name.workload.is_some() || key.is_canary) && sample.verdict == crds::Verdict::NoData
         };
         let Some(gate_spec) = &before.gating.gate else { return };
         for rule in &gate_spec.alerts {
@@ -157,27 +157,29 @@ impl Simulation {
             return;
         }
         let samples: Vec<_> = self
-            .samples
+            .evidence
+            .series
             .iter()
             .filter(|(key, item)| item.gate == gate && counts(key) && !is_optional(key, item))
             // Rule 37: what was measured while a member was unreachable counts neither for a pass nor against it.
-            .filter(|(key, _)| !key.metric.ends_with("(unreachable)") && !key.metric.contains("(unchanged-"))
-            .filter(|(key, _)| !key.metric.starts_with("_data:"))
+            .filter(|(key, _)| key.view == View::Updated)
             .collect();
         // Rule 96: an implied metric may lack data, if the status will say so.
         let has_gaps = after.stages.iter().any(|stage| !stage.gaps.notes.is_empty());
-        let is_implied = |key: &SampleKey| {
-            gate_spec.metrics.iter().any(|metric| metric.is_implied && key.metric.starts_with(&metric.name))
+        let is_implied = |key: &SeriesKey| {
+            gate_spec.metrics.iter().any(|metric| metric.is_implied && key.name.metric.starts_with(&metric.name))
         };
         let may_be_empty = has_gaps && gate_spec.metrics.iter().all(|metric| metric.is_implied);
         assert!(!samples.is_empty() || may_be_empty, "advanced without any measurement");
-        let is_rate = |key: &SampleKey| key.member.is_some() && key.metric.contains("success-rate");
+        let is_duration =
+            |key: &SeriesKey| *key == super::metrics::key(rollout_core::MEAN_DURATION, key.member.as_deref());
+        let is_rate = |key: &SeriesKey| key.member.is_some() && key.name.metric.contains("success-rate");
         let rates = || samples.iter().filter(|(key, _)| is_rate(key));
         let passing = rates().filter(|(_, sample)| sample.verdict == crds::Verdict::Pass && sample.at >= ends_at);
         let has_majority = 2 * passing.count() > rates().count();
         for (key, sample) in samples.iter().copied() {
             // A Job runs once, and a duration is no longer measured once its baseline has ceased to apply.
-            let may_be_older = sample.check.is_some() || key.metric == rollout_core::MEAN_DURATION;
+            let may_be_older = sample.check.is_some() || is_duration(key);
             let passed = sample.verdict == crds::Verdict::Pass && (sample.at >= ends_at || may_be_older);
             // A user has resumed the run although this member lost its traffic or is slow.
             let record = key.member.as_ref().and_then(|member| self.state.members.get(member));
@@ -188,7 +190,7 @@ impl Simulation {
                 .is_some_and(|one| one.spec.pod_limit.is_some());
             let waived_before = match sample.verdict {
                 crds::Verdict::NoData if is_canary => after.gating.waivers.canary_traffic.0,
-                _ if key.metric == rollout_core::MEAN_DURATION => after.gating.waivers.duration.0,
+                _ if is_duration(key) => after.gating.waivers.duration.0,
                 crds::Verdict::NoData => after.gating.waivers.traffic.0,
                 _ => None,
             };
@@ -196,7 +198,8 @@ impl Simulation {
             // Rule 92: beside a passing majority, a member may be undecided if it has passed before, or was postponed.
             let was_postponed =
                 !before.is_past_steps() && record.is_some_and(|record| record.attempt == rollout_core::Attempt::Late);
-            let is_spike = key.metric.starts_with(rollout_core::MEAN_DURATION) && has_history(sample, "hasMetBaseline");
+            let is_spike =
+                key.name.metric.starts_with(rollout_core::MEAN_DURATION) && has_history(sample, "hasMetBaseline");
             let is_excused = has_majority
                 && sample.verdict != crds::Verdict::Fail
                 && (was_postponed || is_spike || (is_rate(key) && has_history(sample, "passedPause")));
@@ -204,7 +207,7 @@ impl Simulation {
             let is_drained = sample.verdict == crds::Verdict::NoData && facts.is_some_and(|facts| facts.cordoned);
             let is_skipped = sample.verdict == crds::Verdict::NoData && is_implied(key) && has_gaps;
             let is_exempt = is_waived || is_excused || is_drained || is_skipped;
-            assert!(passed || is_exempt, "advanced although {key} is {sample:?}");
+            assert!(passed || is_exempt, "advanced although {key:?} is {sample:?}");
         }
     }
 

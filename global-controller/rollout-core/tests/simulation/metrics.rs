@@ -2,8 +2,8 @@
 
 use crds::{GateMode, QueryResult};
 use rollout_core::{
-    DataState, DefaultRate, GateSettings, MeasurementRequest, MemberName, PlanPreflight, Sample, SampleKey, Samples,
-    Timestamp, measurements_due, preview,
+    DataState, DefaultRate, Evidence, Fact, FactKey, GateSettings, MeasurementRequest, MemberName, PlanPreflight,
+    SeriesKey, Timestamp, View, check_data, describe_fact, measurements_due, preview, record_results,
 };
 
 use super::transcript::format_request;
@@ -45,8 +45,14 @@ pub fn canaries(pause: u32, analysis: &str) -> Simulation {
     sim
 }
 
-pub fn key(metric: &str, member: Option<&str>) -> SampleKey {
-    SampleKey { metric: metric.to_owned(), member: member.map(MemberName::from) }
+/// Returns the key of a series, given its text in a transcript.
+pub fn key(text: &str, member: Option<&str>) -> SeriesKey {
+    let FactKey::Series(key) = fact_key(text, member) else { panic!("{text} is no series") };
+    key
+}
+
+fn fact_key(text: &str, member: Option<&str>) -> FactKey {
+    FactKey::decode(text, member.map(MemberName::from)).expect("the key is valid")
 }
 
 /// Returns the query results for `good` successful requests out of 1,000.
@@ -71,15 +77,15 @@ pub fn plan(sim: &Simulation, answer: impl Fn(&str) -> QueryResult) -> crds::Pla
     let (rollout, inputs) = (sim.rollout().expect("the spec is valid"), sim.inputs());
     let mut plan = preview(&sim.state, rollout, &inputs);
     let preflight = PlanPreflight::of(&plan, &sim.state, rollout, &inputs).expect("the plan has a preflight");
-    let mut samples = Samples::new();
+    let mut evidence = Evidence::default();
     for _ in 0..PlanPreflight::MAX_ROUNDS {
-        for request in preflight.requests(&samples) {
+        for request in preflight.requests(&evidence) {
             let results: Vec<_> = request.queries.iter().map(|query| answer(&query.text)).collect();
-            samples.extend(request.record_results(&Samples::new(), &results));
+            evidence.extend(record_results(&request, &Evidence::default(), &results));
         }
     }
-    assert_eq!(preflight.requests(&samples), []);
-    preflight.report(&samples, &mut plan);
+    assert_eq!(preflight.requests(&evidence), []);
+    preflight.report(&evidence, &mut plan);
     sim.transcribe_detail(|| serde_json::json!(plan).to_string());
     plan
 }
@@ -89,10 +95,18 @@ pub fn no_series() -> Vec<QueryResult> {
     vec![QueryResult::Values(vec![]), QueryResult::Values(vec![])]
 }
 
+/// Returns the key of a request, whether or not its member is reachable. That makes no difference to Prometheus.
+pub fn source_key(request: &MeasurementRequest) -> FactKey {
+    match request.key() {
+        FactKey::Series(key) if key.view == View::Unreachable => FactKey::Series(key.in_view(View::Updated)),
+        key => key,
+    }
+}
+
 impl Simulation {
     /// Stubs the query results of a series from now on.
     pub fn stub_metric(&mut self, metric: &str, member: Option<&str>, results: Vec<QueryResult>) {
-        self.stubbed_results.insert(key(metric, member), results);
+        self.stubbed_results.insert(fact_key(metric, member), results);
     }
 
     /// Stubs the query results of a metric on all members. Only the updated ones are measured with it.
@@ -148,16 +162,16 @@ impl Simulation {
             }
         }
         // A baseline must outlive the controller's cleanup, and a finished run must not need its measurements.
-        if self.service.is_some() || rollout_core::needs_cleanup(&self.state, &self.samples) {
+        if self.service.is_some() || rollout_core::needs_cleanup(&self.state, &self.evidence) {
             self.transcribe_deletions(&obsolete);
             for key in &obsolete {
-                self.samples.remove(key);
+                self.evidence.remove(key);
             }
         }
         lines
     }
 
-    fn transcribe_deletions(&self, keys: &[SampleKey]) {
+    fn transcribe_deletions(&self, keys: &[FactKey]) {
         for key in keys.iter().map(ToString::to_string).collect::<std::collections::BTreeSet<_>>() {
             self.transcribe_detail(|| format!("Delete {key}"));
         }
@@ -175,30 +189,28 @@ impl Simulation {
         !self.run_round(due).is_empty()
     }
 
-    /// Runs the requests whose data has arrived, and stores and describes all new samples. Stubbed results are never late.
+    /// Runs the requests whose data has arrived, and stores and describes all new facts. Stubbed results are never late.
     fn run_round(&mut self, requests: Vec<MeasurementRequest>) -> Vec<String> {
-        let mut samples = Vec::new();
+        let mut facts = Vec::new();
         for mut request in requests {
             self.transcribe_detail(|| format_request(&request));
             if let Some(service) = &self.service {
                 let checks = request.data_checks.iter();
                 let results: Vec<_> =
                     checks.filter_map(|check| service.evaluate(&check.query.text, check.at, self.now)).collect();
-                if request.check_data(&results, &mut samples) == DataState::Late {
+                if check_data(&mut request, &results, &mut facts) == DataState::Late {
                     continue;
                 }
             }
-            samples.extend(self.take_samples(&request));
+            facts.extend(self.answer(&request));
         }
-        let describe =
-            |(key, sample): &(SampleKey, Sample)| format!("{key}: {} {}", sample.verdict.as_str(), sample.detail);
-        let lines: Vec<String> = samples.iter().map(describe).collect();
+        let lines: Vec<String> = facts.iter().map(describe_fact).collect();
         self.transcribe(|| lines.clone());
-        self.samples.extend(samples);
+        self.evidence.extend(facts);
         lines
     }
 
-    fn take_samples(&self, measurement: &MeasurementRequest) -> Option<(SampleKey, Sample)> {
+    fn answer(&self, measurement: &MeasurementRequest) -> Option<Fact> {
         if let Some(service) = &self.service {
             let evaluate = |query: &rollout_core::Query| match &query.check {
                 // A user's own checks and metrics see nothing wrong.
@@ -207,20 +219,15 @@ impl Simulation {
                 None => service.evaluate(&query.text, measurement.at, self.now),
             };
             let results: Option<Vec<_>> = measurement.queries.iter().map(evaluate).collect();
-            let (key, sample) =
-                measurement.record_results(&self.samples, &results.expect("the queries are built in"))?;
-            let delay_seconds = (self.now - sample.at).as_secs().try_into().unwrap();
-            return Some((key, Sample { delay_seconds, ..sample }));
+            let mut fact = record_results(measurement, &self.evidence, &results.expect("the queries are built in"))?;
+            fact.set_received_at(self.now);
+            return Some(fact);
         }
+        let stub = self.stubbed_results.get(&source_key(measurement)).cloned();
         if measurement.is_preflight() {
-            let result = self.stubbed_results.get(&measurement.key).cloned().unwrap_or_else(|| single_value(1.0));
+            let result = stub.unwrap_or_else(|| single_value(1.0));
             let results: Vec<_> = result.into_iter().cycle().take(measurement.queries.len()).collect();
-            return measurement.record_results(&self.samples, &results);
-        }
-        if let Some(reason) = &measurement.range_violation {
-            return Some(
-                measurement.record_measurement(&self.samples, &rollout_core::Measurement::inconclusive(reason)),
-            );
+            return record_results(measurement, &self.evidence, &results);
         }
         let passing = || if measurement.queries.len() >= 2 { of_thousand(1000.0) } else { single_value(0.1) };
         let from_traffic = || {
@@ -230,11 +237,10 @@ impl Simulation {
                 .map(|query| self.count_requests(&query.text, measurement.at))
                 .collect::<Option<Vec<_>>>()
         };
-        let mut results =
-            self.stubbed_results.get(&measurement.key).cloned().or_else(from_traffic).unwrap_or_else(passing);
+        let mut results = stub.or_else(from_traffic).unwrap_or_else(passing);
         // A stub can include the result of a query that only some measurements send.
         results.truncate(measurement.queries.len());
-        measurement.record_results(&self.samples, &results)
+        record_results(measurement, &self.evidence, &results)
     }
 
     /// Runs to the end of the soak in progress, if there is one.

@@ -30,9 +30,9 @@ use crds::{
     ClusterScopeRolloutStatus, Fence, GateMode, QueryResult, Reason, RolloutAssignment, RolloutAssignmentStatus,
 };
 use rollout_core::{
-    ActionInfo, Alert, AlertKind, Claims, Command, ConditionSummary, Decision, DesiredState, GateSettings, Inputs,
-    MemberInfo, MemberMap, MemberName, Problem, Reachability, ReceivedAlerts, Rollout, RolloutState, SampleKey,
-    Samples, Summary, TimeDelta, Timestamp, WaitingOn, alerts, summarize, waiting_on,
+    ActionInfo, Alert, AlertKind, Claims, Command, ConditionSummary, Decision, DesiredState, Evidence, FactKey,
+    GateSettings, Inputs, MemberInfo, MemberMap, MemberName, Problem, Reachability, ReceivedAlerts, Rollout,
+    RolloutState, Summary, TimeDelta, Timestamp, WaitingOn, alerts, summarize, waiting_on,
 };
 
 pub use agent::{Agent, images};
@@ -65,12 +65,12 @@ pub struct Simulation {
     pub members: MemberMap<MemberInfo>,
     pub agents: BTreeMap<String, Agent>,
     pub gates: GateSettings,
-    /// The measured samples.
-    pub samples: Samples,
+    /// What the gates have measured.
+    pub evidence: Evidence,
     /// The alerts received from Alertmanagers.
     pub received_alerts: ReceivedAlerts,
     /// Stubbed Prometheus results by series. Series without an entry pass.
-    pub stubbed_results: BTreeMap<SampleKey, Vec<QueryResult>>,
+    pub stubbed_results: BTreeMap<FactKey, Vec<QueryResult>>,
     /// The traffic history of each member that has traffic.
     pub traffic: BTreeMap<String, Vec<metrics::Traffic>>,
     /// The source of the results of built-in queries, unless they are stubbed.
@@ -121,7 +121,7 @@ impl Simulation {
             members: MemberMap::new(),
             agents: BTreeMap::new(),
             gates: metrics::unconfigured(GateMode::TimerOnly),
-            samples: Samples::new(),
+            evidence: Evidence::default(),
             received_alerts: ReceivedAlerts::new(),
             stubbed_results: BTreeMap::new(),
             traffic: BTreeMap::new(),
@@ -223,7 +223,7 @@ impl Simulation {
             status: ClusterScopeRolloutStatus::default(),
             assignments: MemberMap::new(),
             reports: MemberMap::new(),
-            samples: Samples::new(),
+            evidence: Evidence::default(),
             actions: Vec::new(),
             last_decision: None,
             ..next
@@ -327,7 +327,7 @@ impl Simulation {
             reports: self.reports.clone(),
             claims: self.claims.clone(),
             actions: self.actions.clone(),
-            samples: self.samples.clone(),
+            evidence: self.evidence.clone(),
             alerts: self.received_alerts.clone(),
             gates: Arc::new(self.gates.clone()),
             hub_fresh: self.hub_fresh,
@@ -379,6 +379,7 @@ impl Simulation {
         let decision = decider.decide(&self.state, &inputs);
         if self.is_thorough {
             self.check(&decision);
+            assert_eq!(rollout_core::lint_gates(&self.state, &inputs), [""; 0]);
         } else {
             assert_eq!(decider.lint(&self.state, &decision, &inputs), [""; 0], "lint");
         }

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 use rollout_core::{MeasurementRequest, Outlook, Summary};
 use serde_json::json;
 
+use super::metrics::source_key;
 use super::{START, Simulation};
 
 thread_local! {
@@ -114,7 +115,7 @@ impl Simulation {
         let mut fields: Vec<_> =
             status.as_object().unwrap().iter().map(|(name, value)| (name.clone(), value.to_string())).collect();
         fields.extend(summary.conditions.iter().map(|condition| (condition.kind.to_owned(), format!("{condition:?}"))));
-        fields.push(("fields".to_owned(), format!("{:?}", Vec::from_iter(status.as_object().unwrap().keys()))));
+        fields.push(("fields".to_owned(), format!("{:?}", status.as_object().unwrap().keys().collect::<Vec<_>>())));
         fields.push(("alerts".to_owned(), format!("{:?}", self.alerts())));
         fields.push(("outlook".to_owned(), format!("{:?}", Outlook::of_runs(&self.state, &self.inputs()))));
         fields.push(("wakeAt".to_owned(), format!("{:?}", self.wake_at)));
@@ -128,5 +129,11 @@ pub fn format_request(request: &MeasurementRequest) -> String {
     let queries: Vec<_> =
         checks.chain(&request.queries).map(|query| (&query.target, &query.text, &query.check)).collect();
     let hash = crds::short_sha256(&format!("{queries:?}"));
-    format!("Query {} at {}s: {} queries, {:.8}", request.key, (request.at - START).as_secs(), queries.len(), hash)
+    format!(
+        "Query {} at {}s: {} queries, {:.8}",
+        source_key(request),
+        (request.at - START).as_secs(),
+        queries.len(),
+        hash
+    )
 }

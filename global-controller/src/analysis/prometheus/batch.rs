@@ -423,7 +423,7 @@ mod tests {
     #[test]
     fn built_in_queries_are_batched() {
         for search in [Search::Common, Search::Wide(PodLabels::Configured), Search::Wide(PodLabels::Dotted)] {
-            search.queries(None, MeasuredFrom::Hub).into_iter().for_each(assert_batched);
+            search.queries(None, MeasuredFrom::Hub).into_iter().map(|(_, query)| query).for_each(assert_batched);
         }
         let dotted = Instrumentation::all().step_by(7).map(|one| one.with_labels(PodLabels::Dotted));
         for instrumentation in Instrumentation::all().chain(dotted) {

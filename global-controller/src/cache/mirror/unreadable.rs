@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rollout_core::{Fact, FactKey};
 use serde::de::DeserializeOwned;
 
 use crate::cache::bus::Notification;
 use crate::common::keys::{self, Key};
-use crate::common::records::parse;
+use crate::common::records::{parse, parse_fact};
 
 /// A change to one key, which remembers whether its value failed to decode.
 pub(super) struct Change<'a> {
@@ -24,6 +25,11 @@ impl Change<'_> {
     /// Returns the record, or `None` if it was deleted or is unreadable.
     pub fn decode<T: DeserializeOwned>(&mut self) -> Option<T> {
         parse(self.key, self.value?).inspect_err(|error| self.error = Some(error.to_string())).ok()
+    }
+
+    /// Like [`Self::decode`], for the fact with this key.
+    pub fn decode_fact(&mut self, fact: &FactKey) -> Option<Fact> {
+        parse_fact(self.key, fact, self.value?).inspect_err(|error| self.error = Some(error.to_string())).ok()
     }
 }
 

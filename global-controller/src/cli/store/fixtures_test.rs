@@ -10,7 +10,7 @@ use crds::{
 };
 use e2e::fixture::{CONTROLLER, Fixture, LostFields, MEMBERS};
 use futures::StreamExt as _;
-use rollout_core::{MemberRecord, ReceivedAlert, RetainedState, RunHistoryEntry, Sample};
+use rollout_core::{MemberRecord, ReceivedAlert, RetainedState, RunHistoryEntry};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -76,7 +76,10 @@ fn decode_and_encode(parsed: &Key<'_>, key: &str, value: &[u8]) -> Option<Value>
         Key::Claims { .. } => convert::<records::ClaimsRecord>,
         Key::Rejections { .. } => convert::<rollout_core::Rejections>,
         Key::Retained { .. } => convert::<RetainedState>,
-        Key::Sample { .. } => convert::<Sample>,
+        Key::Fact { key: fact, .. } => {
+            let fact = records::parse_fact(key, fact, value).unwrap_or_else(|error| panic!("{key}: {error}"));
+            return Some(serde_json::from_str(&serde_json::to_string(&fact).unwrap()).unwrap());
+        }
         Key::Alert { .. } => convert::<ReceivedAlert>,
         Key::Outbox => convert::<records::OutboxRecord>,
         Key::Decision { .. } => convert::<DecisionRecord>,
@@ -126,8 +129,8 @@ async fn read_all_versions(fixture: &Fixture, archive: &str) -> Vec<(String, byt
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_field_in_a_data_directory_is_found() {
-    let expected = "Ahead Alert ArtifactChunk Assignment Binding Claims ClaimsVersion Decision Enrollment Epoch Header History Hub \
-                    Info Journal Member ObservedCluster Outbox Payload Plan Problem Reachability Recovery Report Retained Rewind Sample \
+    let expected = "Ahead Alert ArtifactChunk Assignment Binding Claims ClaimsVersion Decision Enrollment Epoch Fact Header History Hub \
+                    Info Journal Member ObservedCluster Outbox Payload Plan Problem Reachability Recovery Report Retained Rewind \
                     UploadComplete UploadedAssignment";
     for fixture in Fixture::all() {
         let (mut lost, mut kinds) = (LostFields::default(), BTreeSet::new());

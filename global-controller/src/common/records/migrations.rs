@@ -4,8 +4,11 @@
 //! recognizes an old record by its content, and leaves a current one unchanged. A field that is new with a default, or that
 //! was removed without changing the meaning of the others, needs none.
 
+mod facts;
+
 use std::borrow::Cow;
 
+use rollout_core::FactKey;
 use serde_json::{Value, json};
 
 use crate::common::keys::Key;
@@ -18,16 +21,31 @@ struct Migration {
 }
 
 /// The migrations, oldest format first.
-const MIGRATIONS: [Migration; 2] = [
+const MIGRATIONS: [Migration; 5] = [
     Migration {
         applies_to: |key| matches!(key, Key::Header { .. } | Key::Plan { .. }),
         marker: r#""maxDrop":""#,
         apply: remove_comparisons,
     },
     Migration {
-        applies_to: |key| matches!(key, Key::Sample { .. }),
+        applies_to: |key| matches!(key, Key::Fact { key: FactKey::Series(_), .. }),
         marker: r#""isBelowMinimum":true"#,
         apply: set_suspect_finding,
+    },
+    Migration {
+        applies_to: |key| matches!(key, Key::Fact { key: FactKey::Preflight(_), .. }),
+        marker: facts::SAMPLE_MARKER,
+        apply: facts::convert_preflight,
+    },
+    Migration {
+        applies_to: |key| matches!(key, Key::Fact { key: FactKey::DataEnd(_), .. }),
+        marker: facts::SAMPLE_MARKER,
+        apply: facts::convert_data_end,
+    },
+    Migration {
+        applies_to: |key| matches!(key, Key::Fact { key: FactKey::Images(_), .. }),
+        marker: facts::SAMPLE_MARKER,
+        apply: facts::convert_images,
     },
 ];
 

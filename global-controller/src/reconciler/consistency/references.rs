@@ -8,16 +8,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{DecisionRecord, Fence, Intent, Report, Revision, RolloutAssignment, RolloutAssignmentSpec};
-use rollout_core::{
-    Claim, ClaimTable, Header, MemberPhase, MemberRecord, ReceivedAlert, RunHistoryEntry, Sample, Target,
-};
+use rollout_core::{Claim, ClaimTable, Header, MemberPhase, MemberRecord, ReceivedAlert, RunHistoryEntry, Target};
 use store::KeyValue;
 
 use super::Violation;
 use crate::common::keys::{self, Key};
 use crate::common::records::{
     AheadRecord, ClaimsRecord, EnrollmentRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, ReachabilityRecord,
-    RecoveryRecord, RewindEvidence, parse,
+    RecoveryRecord, RewindEvidence, parse, parse_fact,
 };
 use crate::reconciler::{ARCHIVE_INTERVAL, RETAINED_DECISIONS};
 
@@ -143,8 +141,8 @@ impl StoreIndex {
                 let record: ClaimsRecord = parse(name, value)?;
                 self.claims.insert(uid.to_owned(), (record.holder.clone(), record.to_table()));
             }
-            Key::Sample { uid, .. } => {
-                parse::<Sample>(name, value)?;
+            Key::Fact { uid, ref key } => {
+                parse_fact(name, key, value)?;
                 self.uids_with_samples.insert(uid.to_owned());
             }
             Key::Rejections { .. } => drop(parse::<rollout_core::Rejections>(name, value)?),

@@ -25,8 +25,8 @@ use crds::{
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_core::{
-    AnalysisTemplate, DesiredState, FieldLimit, JsonSize, MemberName, PlanPreflight, QueryTarget, Samples, Transition,
-    preview, transitions,
+    AnalysisTemplate, DesiredState, Evidence, FieldLimit, JsonSize, MemberName, PlanPreflight, QueryTarget, Transition,
+    preview, record_results, transitions,
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -183,11 +183,11 @@ async fn build_plan(
     };
     if let Some(preflight) = preflight {
         let results = run_preflight(planner, &preflight, is_local, &scopes, user_client, &mut response.leader).await;
-        let samples = results.unwrap_or_else(|reason| {
+        let evidence = results.unwrap_or_else(|reason| {
             response.warnings.push(format!("the queries were not checked: {reason}"));
-            Samples::new()
+            Evidence::default()
         });
-        preflight.report(&samples, &mut response);
+        preflight.report(&evidence, &mut response);
     }
     if let Some(check) = agent_check {
         check.run(planner, &planner.reader(user_client, is_local), &scopes, &mut response).await;
@@ -281,11 +281,11 @@ async fn run_preflight(
     scopes: &Scopes,
     user_client: Option<&HubClient>,
     leader: &mut Option<String>,
-) -> Result<Samples, String> {
+) -> Result<Evidence, String> {
     let measurer = &planner.measurer;
-    let requests = preflight.requests(&Samples::new());
+    let requests = preflight.requests(&Evidence::default());
     if requests.is_empty() {
-        return Ok(Samples::new());
+        return Ok(Evidence::default());
     }
     if !is_local {
         return Err("the controller runs them only for a port-forward".to_owned());
@@ -310,18 +310,20 @@ async fn run_preflight(
     }
     let run = async {
         let _permit = planner.preflight_permits.acquire().await;
-        let mut samples = Samples::new();
+        let mut evidence = Evidence::default();
         for _ in 0..PlanPreflight::MAX_ROUNDS {
-            let due = preflight.requests(&samples);
+            let due = preflight.requests(&evidence);
             if due.is_empty() {
                 break;
             }
             let PartialResults { requests, results, data_ends } = run_ready_requests(measurer, PLAN_TENANT, due).await;
-            samples.extend(data_ends);
+            evidence.extend(data_ends);
             let answered = requests.iter().zip(&results);
-            samples.extend(answered.filter_map(|(request, results)| request.record_results(&Samples::new(), results)));
+            evidence.extend(
+                answered.filter_map(|(request, results)| record_results(request, &Evidence::default(), results)),
+            );
         }
-        samples
+        evidence
     };
     let timed_out = |_| format!("timed out after {}s", PREFLIGHT_TIMEOUT.as_secs());
     timeout(PREFLIGHT_TIMEOUT, run).await.map_err(timed_out)

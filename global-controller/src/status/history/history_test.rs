@@ -1,7 +1,7 @@
 //! Tests of writing history to the journal of a real store and reading it back.
 
-use crds::{MetricRound, Revision, RunList, Verdict};
-use rollout_core::{GateId, RunNumber, Timestamp};
+use crds::{MeasurementRound, MetricRound, Revision, RunList};
+use rollout_core::{RunNumber, Timestamp};
 
 use super::*;
 use crate::common::clock;
@@ -41,27 +41,9 @@ fn numbers(list: &RunList) -> Vec<i64> {
     list.runs.iter().map(|record| record.run.run).collect()
 }
 
-fn sample(step: usize, at: i64) -> (SampleKey, Sample) {
-    let sample = Sample {
-        lag_seconds: 0,
-        check: None,
-        gate: GateId { run: RunNumber::new(1), step, started_at: Timestamp::EPOCH },
-        revision: Revision("7a".into()),
-        at: Timestamp::from_millis(at),
-        verdict: Verdict::Pass,
-        detail: String::new(),
-        total_is_empty: false,
-        preflight_hash: String::new(),
-        passed: 1,
-        failed: 0,
-        unknown: 0,
-        undecided: 0,
-        history: rollout_core::SeriesHistory::default().into(),
-        baselines: rollout_core::Map::new(),
-        delay_seconds: 0,
-        queries: Vec::new(),
-    };
-    (SampleKey { metric: "errors".to_owned(), member: None }, sample)
+/// Returns the first round of a gate in run 1.
+fn first_round(round: MeasurementRound) -> HistoryRound {
+    HistoryRound { run: RunNumber::new(1), round, previous_at: None }
 }
 
 #[test]
@@ -118,7 +100,8 @@ async fn failed_round_is_retained_long_term_and_survives_downsampling() {
         let metric = MetricRound { failed: u32::from(at == started + 2), ..MetricRound::default() };
         let round =
             MeasurementRound { at, stage: String::new(), step: 1, metrics: [("errors".to_owned(), metric)].into() };
-        let operations = record_round("u", &round, &[sample(0, at)].into_iter().collect(), &[sample(0, at)]).unwrap();
+        let round = HistoryRound { previous_at: Some(Timestamp::from_millis(at)), ..first_round(round) };
+        let operations = record_round("u", &round).unwrap();
         long_term += operations.len() - 1;
         replica.write(operations).await;
     }
@@ -133,7 +116,7 @@ async fn stages_that_are_measured_together_keep_their_own_rounds() {
     finish_runs(&replica, "checkout", "u", 0, 1).await;
     for stage in ["staging", "prod"] {
         let round = MeasurementRound { at, stage: stage.to_owned(), ..MeasurementRound::default() };
-        replica.write(record_round("u", &round, &Samples::new(), &[sample(0, at)]).unwrap()).await;
+        replica.write(record_round("u", &first_round(round)).unwrap()).await;
     }
     let rounds = run_details(&replica.caches.mirror, &replica.store, "u", 1).await.unwrap().unwrap().rounds;
     assert_eq!(rounds.iter().map(|round| round.stage.as_str()).collect::<Vec<_>>(), ["prod", "staging"]);
@@ -177,12 +160,11 @@ async fn run_details_exclude_other_runs_and_recreated_rollouts() {
 #[test]
 fn only_the_first_round_of_a_minute_or_gate_is_retained_long_term() {
     let minute = MINUTE.as_millis();
-    let before: Samples = [sample(0, minute)].into_iter().collect();
-    for (step, at, partitions) in [(0, 2 * minute - 1, 1), (0, 2 * minute, 2), (1, minute + 1, 2)] {
-        let operations =
-            record_round("u", &MeasurementRound { at, ..MeasurementRound::default() }, &before, &[sample(step, at)])
-                .unwrap();
-        assert_eq!(operations.len(), partitions, "step {step} at {at}");
+    let earlier = Some(Timestamp::from_millis(minute));
+    for (previous_at, at, partitions) in [(earlier, 2 * minute - 1, 1), (earlier, 2 * minute, 2), (None, minute + 1, 2)]
+    {
+        let round = HistoryRound { previous_at, ..first_round(MeasurementRound { at, ..MeasurementRound::default() }) };
+        assert_eq!(record_round("u", &round).unwrap().len(), partitions, "{round:?}");
     }
 }
 
@@ -199,7 +181,7 @@ async fn many_rounds_are_downsampled_evenly_and_last_round_keeps_member_values()
             step: 1,
             metrics: [("errors".to_owned(), metric.clone())].into(),
         };
-        operations.extend(record_round("u", &round, &Samples::new(), &[sample(0, at)]).unwrap());
+        operations.extend(record_round("u", &first_round(round)).unwrap());
     }
     for batch in operations.chunks(100) {
         replica.write(batch.to_vec()).await;

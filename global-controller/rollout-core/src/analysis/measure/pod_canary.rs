@@ -1,84 +1,79 @@
 //! What is special about measuring a pod canary: a quiet one, and what its pods did before it (rule 90).
 
-use crds::{QueryResult, Verdict};
+use crds::Verdict;
 
-use crate::analysis::quiet::{MIN_TIMED_REQUESTS, QUIET_REQUESTS};
-use crate::analysis::request::{MeasurementRequest, QueryRole, SeriesContext};
-use crate::analysis::series::PodScope;
-use crate::common::{TimeDelta, format};
+use super::measurement::Measurement;
+use super::reading::{ErrorReading, QuietReading, Unusable};
+use super::requests::count_requests;
+use crate::analysis::probe::names::{QueryName, Span};
+use crate::analysis::probe::request::SeriesContext;
+use crate::analysis::series::quiet::{MIN_TIMED_REQUESTS, QUIET_REQUESTS};
+use crate::analysis::series::state::PodScope;
+use crate::common::TimeDelta;
 use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, ObservedPods};
-use crate::gate::measure::{format_failures, parse_request_counts};
-use crate::gate::{Measurement, Metric, RateLimits, Requests, SeriesHistory};
+use crate::gate::{Metric, RateLimits, Requests, SeriesHistory};
 
 /// How long a quiet canary may have nothing but errors. At one request per minute to eleven pods, five errors would take an
 /// hour, and the 200 requests that could excuse the first would take over a day.
 const ONLY_ERRORS_PERIOD: TimeDelta = TimeDelta::from_mins(8);
 
-impl MeasurementRequest {
-    /// Decides a series of a quiet canary that lacks only requests, if it has no errors or nothing else (rule 90).
-    pub(super) fn check_gross_faults(
-        &self,
-        metric: &Metric,
-        limits: RateLimits,
-        history: &mut SeriesHistory,
-        window: Requests,
-        measured: Measurement,
-    ) -> Measurement {
-        let requests = history.rate.measured_with(window);
-        let has_errors = requests.exceeds(1.0 - limits.minimum.ratio());
-        // One pod may get no request. If the whole workload shows none, nothing has been checked.
-        let is_blind = self.context.scope == PodScope::Mixed && !history.rate.has_traffic();
-        // Prometheus extrapolates counts, so half a request is the line between none and one.
-        let has_only_errors = requests.failed >= 0.5 && requests.total - requests.failed < 0.5;
-        let is_overdue =
-            TimeDelta::from_secs(self.window_seconds) >= metric.schedule.initial_delay() + ONLY_ERRORS_PERIOD;
-        let summary = match measured.verdict {
-            Verdict::NoData if has_errors && has_only_errors && is_overdue => {
-                let period = format::duration(self.window_seconds);
-                let detail = format!("{}, and none has succeeded in {period}", format_failures(requests));
-                return Measurement::new(Verdict::Fail, &detail);
-            }
-            Verdict::Pass => measured.detail,
-            Verdict::NoData if !has_errors && !is_blind => format_failures(requests),
-            _ => return measured,
-        };
-        history.counted_at = Some(self.at);
-        if requests.total <= 0.0 && !self.has_full_window(metric) {
-            return Measurement::inconclusive("no requests yet; Prometheus may not have scraped the new pods");
+/// Decides a series of a quiet canary that lacks only requests, if it has no errors or nothing else (rule 90).
+pub(super) fn check_gross_faults(
+    measurement: &Measurement<'_>,
+    limits: RateLimits,
+    history: &mut SeriesHistory,
+    window: Requests,
+    errors: ErrorReading,
+) -> Option<QuietReading> {
+    let Measurement { metric, context, at, age, .. } = *measurement;
+    let requests = history.rate.measured_with(window);
+    let has_errors = requests.exceeds(1.0 - limits.minimum.ratio());
+    // One pod may get no request. If the whole workload shows none, nothing has been checked.
+    let is_blind = context.scope == PodScope::Mixed && !history.rate.has_traffic();
+    // Prometheus extrapolates counts, so half a request is the line between none and one.
+    let has_only_errors = requests.failed >= 0.5 && requests.total - requests.failed < 0.5;
+    let is_overdue = age >= metric.schedule.initial_delay() + ONLY_ERRORS_PERIOD;
+    match errors.verdict() {
+        Verdict::NoData if has_errors && has_only_errors && is_overdue => {
+            return Some(QuietReading::OnlyErrors { seconds: age.as_secs() });
         }
-        Measurement::new(Verdict::Pass, &format!("{summary}; the canary is quiet, so only gross faults were checked"))
+        Verdict::NoData if !has_errors && !is_blind => {}
+        Verdict::Pass => {}
+        Verdict::NoData | Verdict::Inconclusive | Verdict::Fail => return None,
     }
-
-    /// Returns the context with what the series' own pods did before their canary, or `None` if that was not measured.
-    ///
-    /// # Errors
-    ///
-    /// Returns an inconclusive measurement if a query for a canary has failed. Its whole workload is judged regardless.
-    pub(crate) fn refine_context(&self, results: &[QueryResult]) -> Result<Option<SeriesContext>, Measurement> {
-        let results: Vec<_> = self.results_of(QueryRole::Earlier, results).cloned().collect();
-        let [_, _, successful, duration] = results.as_slice() else { return Ok(None) };
-        if let Some(reason) = results.iter().find_map(|result| result.values().err()) {
-            return match self.context.scope {
-                PodScope::Canary => Err(Measurement::inconclusive(reason)),
-                PodScope::Mixed | PodScope::Updated => Ok(None),
-            };
-        }
-        let successful = successful.first_number().unwrap_or(0.0);
-        let earlier = EarlierRequests {
-            requests: parse_request_counts(&results).ok(),
-            successful,
-            duration: duration.first_number().filter(|_| successful >= MIN_TIMED_REQUESTS),
-        };
-        Ok(match self.context.scope {
-            PodScope::Canary => earlier.to_shard_context(self.context),
-            PodScope::Mixed | PodScope::Updated => {
-                self.metric().map(|metric| earlier.to_workload_context(self.context, metric))
-            }
-        })
-    }
+    history.counted_at = Some(at);
+    let is_too_early = requests.total <= 0.0 && !measurement.has_full_window();
+    Some(if is_too_early { QuietReading::NotScraped } else { QuietReading::NoGrossFault })
 }
 
-/// The results of the queries with the role [`QueryRole::Earlier`].
+/// Returns the context with what the series' own pods did before their canary, if that was measured.
+///
+/// # Errors
+///
+/// Fails if a query for a canary has failed. Its whole workload is judged regardless.
+pub(super) fn refine_context(measurement: &Measurement<'_>) -> Result<SeriesContext, Unusable> {
+    let Measurement { metric, context, results, .. } = *measurement;
+    let span = Span::BeforeCanary;
+    if results.get(QueryName::Duration(span)).is_none() {
+        return Ok(context);
+    }
+    let names = [QueryName::Good(span), QueryName::Total(span), QueryName::Successful(span), QueryName::Duration(span)];
+    if let Some(reason) = results.find_error(&names) {
+        return if context.scope == PodScope::Canary { Err(Unusable::Failed(reason.to_owned())) } else { Ok(context) };
+    }
+    let successful = results.number(QueryName::Successful(span)).unwrap_or(0.0);
+    let earlier = EarlierRequests {
+        requests: count_requests(results, span).ok(),
+        successful,
+        duration: results.number(QueryName::Duration(span)).filter(|_| successful >= MIN_TIMED_REQUESTS),
+    };
+    Ok(match context.scope {
+        PodScope::Canary => earlier.to_shard_context(context).unwrap_or(context),
+        PodScope::Mixed | PodScope::Updated => earlier.to_workload_context(context, metric),
+    })
+}
+
+/// What the pods of a series did before their canary.
 #[derive(Clone, Copy)]
 struct EarlierRequests {
     /// `None` without any series.

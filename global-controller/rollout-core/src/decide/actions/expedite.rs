@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{ActionProgress, ActionResult, check_rollout, format_reason};
-use crate::action_checks::{check_expedite, check_not_deleted, evaluate_gate};
+use crate::action_checks::{check_expedite, check_not_deleted, report_gate};
 use crate::common::{RunNumber, Timestamp, format};
 use crate::decide::draft::Draft;
 use crate::model::{ActionInfo, EventKind, Run};
@@ -14,9 +14,8 @@ use crate::planning::selection::select_members;
 pub(super) fn handle_expedite(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
     check_not_deleted(draft.inputs)?;
     check_rollout(draft, action)?;
-    let gate = evaluate_gate(&action.spec.revision, &draft.state, draft.inputs);
-    check_expedite(&action.spec.revision, gate.as_ref(), &draft.state, draft.inputs)?;
     let revision = &action.spec.revision;
+    check_expedite(revision, report_gate(revision, &draft.state, draft.inputs).as_ref(), &draft.state, draft.inputs)?;
     let user = format!("{}{}", action.spec.user, format_reason(action));
     let mut effect = describe_effect(draft);
     if let Some(payload) = draft.inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref())

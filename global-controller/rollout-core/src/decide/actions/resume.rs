@@ -2,13 +2,13 @@
 //! after an undo by hand, before it deletes all workloads, because a member reported that it would be unable to roll back, or because the gate leaves the decision to a user.
 
 use super::{ActionProgress, ActionResult, check_not_before_store_loss, check_rollout, format_author, target_run};
-use crate::action_checks::{ResumeEffect, Waiver, check_not_deleted, check_resume, check_revision};
+use crate::action_checks::{ResumeEffect, check_not_deleted, check_resume, check_revision};
 use crate::common::{MemberName, RunId, RunNumber, Timestamp, format};
 use crate::decide::build_assignment;
 use crate::decide::draft::Draft;
 use crate::holds::may_end_phase;
 use crate::model::run::UpdatedBefore;
-use crate::model::{ActionInfo, ClusterContent, EventKind, Removal, RollbackCheck, Run, RunPhase};
+use crate::model::{ActionInfo, ClusterContent, EventKind, Removal, RollbackCheck, Run, RunPhase, Waiver};
 use crate::planning::image_holds::{held_images, held_payloads};
 use crate::progress::category::Category;
 use crate::waiting::WaitingOn;

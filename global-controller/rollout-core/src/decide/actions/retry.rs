@@ -5,10 +5,10 @@ use crds::{OnDrift, ReportOutcome, Revision};
 
 use super::{ActionProgress, ActionResult, check_not_before_store_loss, check_rollout, format_author, target_run};
 use crate::action_checks::retry::{
-    RetryEffect, RetrySpec, blocked_members, can_restart_gate, check_retry, is_blocked_by_policy, members_to_repair,
+    RetryEffect, RetrySpec, blocked_members, check_retry, is_blocked_by_policy, members_to_repair,
 };
-use crate::action_checks::{check_not_deleted, evaluate_gate};
-use crate::analysis::GateEvaluation;
+use crate::action_checks::{check_not_deleted, report_gate};
+use crate::analysis::assess::report::GateReport;
 use crate::common::{RunId, RunNumber, Timestamp, format};
 use crate::decide::draft::Draft;
 use crate::decide::observe::returned;
@@ -32,8 +32,8 @@ pub(super) fn handle_retry(draft: &mut Draft<'_>, action: &ActionInfo) -> Action
     };
     spec.check_wanted(revision, &draft.state, inputs)?;
     check_not_before_store_loss(draft, action)?;
-    let gate = evaluate_gate(revision, &draft.state, inputs);
-    let effect = check_retry(revision, spec, gate.as_ref(), draft.view())?;
+    let view = draft.view();
+    let effect = check_retry(revision, spec, report_gate(revision, view.state, inputs).as_ref(), view)?;
     let description = apply_effect(draft, revision, effect);
     draft.state.header.rebuilt_at = None;
     // A revision that was only released from quarantine has no live run, so the Event is about the run that the action
@@ -58,7 +58,7 @@ fn apply_effect(draft: &mut Draft<'_>, revision: &Revision, effect: RetryEffect)
             });
             description.unwrap_or_default()
         }
-        RetryEffect::RestartWindow(id) => {
+        RetryEffect::RestartAnalysis(id) => {
             draft.update_run(id, |run, _| run.gating.measured_since = now);
             "The measurements of the accepted revision restart.".to_owned()
         }
@@ -125,10 +125,7 @@ fn restart_blocked_members(draft: &mut Draft<'_>, id: RunId, requested_at: Times
     members.retain(|name| {
         view.rollout.state.members.get(name).is_some_and(|record| record.retried_at < Some(requested_at))
     });
-    if view.run.is_progressing()
-        && let Some(evaluation) = GateEvaluation::of(view.run, view.rollout.state, view.rollout.inputs)
-        && can_restart_gate(&evaluation)
-    {
+    if view.run.is_progressing() && GateReport::of_view(view).can_restart() {
         gate::restart_gate(draft, id, "GateRestarted", "Pause and measurements restarted after a retry");
     }
     for name in members {

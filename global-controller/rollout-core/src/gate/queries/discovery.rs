@@ -38,12 +38,23 @@ pub enum Search {
     Wide(PodLabels),
 }
 
+/// What a query of a [`Search`] looks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SearchQuery {
+    /// A native histogram.
+    Native,
+    /// The request counter of one convention.
+    Convention,
+    /// Any series of the workload under other labels.
+    Labels(PodLabels),
+}
+
 /// The queries of a [`Search`], in the order in which they are sent.
 struct SearchQueries {
     native: Template,
     by_convention: Vec<(MetricConvention, Template)>,
     /// Counts the series of the workload under each of [`Search::later_labels`].
-    by_labels: Vec<Template>,
+    by_labels: Vec<(PodLabels, Template)>,
 }
 
 impl Search {
@@ -65,14 +76,21 @@ impl Search {
     }
 
     /// Returns the queries that find a workload's instrumentation, in one convention or in all. [`Self::read`] reads their results.
-    pub fn queries(self, convention: Option<MetricConvention>, from: MeasuredFrom) -> Vec<&'static Template> {
+    pub fn queries(
+        self,
+        convention: Option<MetricConvention>,
+        from: MeasuredFrom,
+    ) -> Vec<(SearchQuery, &'static Template)> {
         const COUNT: usize = 2 * (1 + PodLabels::ALL.len());
         static CACHE: [OnceLock<SearchQueries>; COUNT] = [const { OnceLock::new() }; COUNT];
         let position = if let Self::Wide(labels) = self { 1 + labels as usize } else { 0 };
         let cached = CACHE.get(2 * position + usize::from(from.is_hub())).unwrap_or(&CACHE[0]);
         let SearchQueries { native, by_convention, by_labels } = cached.get_or_init(|| self.build_queries(from));
         let wanted = by_convention.iter().filter(|(one, _)| convention.is_none_or(|convention| convention == *one));
-        std::iter::once(native).chain(wanted.map(|(_, query)| query)).chain(by_labels).collect()
+        let mut queries = vec![(SearchQuery::Native, native)];
+        queries.extend(wanted.map(|(_, query)| (SearchQuery::Convention, query)));
+        queries.extend(by_labels.iter().map(|(labels, query)| (SearchQuery::Labels(*labels), query)));
+        queries
     }
 
     fn build_queries(self, from: MeasuredFrom) -> SearchQueries {
@@ -93,7 +111,7 @@ impl Search {
         SearchQueries {
             native: build_native_query(rows().map(|(_, row)| row.histogram).collect(), &workload),
             by_convention,
-            by_labels: self.later_labels().into_iter().map(count_series).collect(),
+            by_labels: self.later_labels().into_iter().map(|labels| (labels, count_series(labels))).collect(),
         }
     }
 
@@ -102,17 +120,24 @@ impl Search {
     /// # Errors
     ///
     /// Returns the next search if they show none. That is not a later one once all names have been tried.
-    pub fn read<'r>(self, results: impl Iterator<Item = &'r QueryResult>) -> Result<Instrumentation, Self> {
-        let values: Vec<Option<f64>> = results.map(QueryResult::first_number).collect();
-        let later_labels = self.later_labels();
-        let (by_name, by_labels) = values.split_at(values.len().saturating_sub(later_labels.len()));
-        if let Some((native, by_convention)) = by_name.split_first()
-            && let Some(row) = choose_row(by_convention)
-        {
-            return Ok(Instrumentation { row, is_native: native.is_some(), labels: self.labels() });
+    pub fn read<'r>(
+        self,
+        results: impl Iterator<Item = (SearchQuery, &'r QueryResult)>,
+    ) -> Result<Instrumentation, Self> {
+        let mut is_native = false;
+        let mut by_convention = Vec::new();
+        let mut next_labels = None;
+        for (query, value) in results.filter_map(|(query, result)| Some((query, result.first_number()?))) {
+            match query {
+                SearchQuery::Native => is_native = true,
+                SearchQuery::Convention => by_convention.push(value),
+                SearchQuery::Labels(labels) => next_labels = next_labels.or(Some(labels)),
+            }
         }
-        let next = later_labels.into_iter().zip(by_labels).find(|(_, count)| count.is_some());
-        Err(Self::Wide(next.map_or(PodLabels::Configured, |(labels, _)| labels)))
+        match choose_row(&by_convention) {
+            Some(row) => Ok(Instrumentation { row, is_native, labels: self.labels() }),
+            None => Err(Self::Wide(next_labels.unwrap_or(PodLabels::Configured))),
+        }
     }
 }
 
@@ -120,10 +145,10 @@ impl Search {
 ///
 /// A gRPC service may also count the requests to its HTTP admin port, so a convention is used only if it has at
 /// least half as many requests as the busiest one.
-fn choose_row(values: &[Option<f64>]) -> Option<usize> {
+fn choose_row(values: &[f64]) -> Option<usize> {
     let factor = f64::from(ROW_FACTOR);
-    let busiest = values.iter().flatten().map(|value| (value / factor).floor()).reduce(f64::max)?;
-    let chosen = values.iter().flatten().find(|value| (*value / factor).floor() >= busiest / 2.0)?;
+    let busiest = values.iter().map(|value| (value / factor).floor()).reduce(f64::max)?;
+    let chosen = values.iter().find(|value| (*value / factor).floor() >= busiest / 2.0)?;
     let (row, _) = (0..ROWS.len()).zip(0_u32..).find(|(_, index)| (chosen % factor - f64::from(*index)).abs() < 0.5)?;
     Some(row)
 }
@@ -165,12 +190,11 @@ mod tests {
                 let row = u32::try_from(Instrumentation::most_common(Some(convention)).row).unwrap();
                 QueryResult::Values(vec![f64::from(requests * ROW_FACTOR + row)])
             };
-            let results = [
-                QueryResult::Values(Vec::new()),
-                result(MetricConvention::Prometheus, http_requests),
-                result(MetricConvention::Grpc, grpc_requests),
-            ];
-            Search::Common.read(results.iter()).map(Instrumentation::convention)
+            let results =
+                [result(MetricConvention::Prometheus, http_requests), result(MetricConvention::Grpc, grpc_requests)];
+            Search::Common
+                .read(results.iter().map(|result| (SearchQuery::Convention, result)))
+                .map(Instrumentation::convention)
         };
         assert_eq!(discover(600, 1000), Ok(MetricConvention::Prometheus));
         assert_eq!(discover(30, 1000), Ok(MetricConvention::Grpc));
@@ -184,8 +208,12 @@ mod tests {
             QueryResult::Values(if has_series { vec![9.0] } else { Vec::new() })
         };
         let next = |search: Search| {
-            let results: Vec<_> = search.queries(None, MeasuredFrom::Hub).into_iter().map(answer).collect();
-            search.read(results.iter()).unwrap_err()
+            let results: Vec<_> = search
+                .queries(None, MeasuredFrom::Hub)
+                .into_iter()
+                .map(|(name, query)| (name, answer(query)))
+                .collect();
+            search.read(results.iter().map(|(name, result)| (*name, result))).unwrap_err()
         };
         let searches: Vec<_> = std::iter::successors(Some(Search::Common), |one| Some(next(*one))).take(4).collect();
         let [first, second] = [PodLabels::Configured, PodLabels::Translated].map(Search::Wide);

@@ -64,18 +64,29 @@ pub(crate) struct ExpectedSeries<'a> {
     pub is_member: &'a dyn Fn(&str) -> bool,
 }
 
-/// Returns the namespace label and the pod label of each query of [`label_queries`], as a template writes them.
-fn list_label_pairs() -> impl Iterator<Item = [&'static str; 2]> {
-    PodLabels::ALL.into_iter().map(PodLabels::in_template).chain([EXPORTED_LABELS])
+/// The labels under which a query looks for the namespace and the pod.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LabelPair {
+    /// Those that discovery tries.
+    Known(PodLabels),
+    /// Those that a scraper has renamed.
+    Exported,
+}
+
+impl LabelPair {
+    /// Returns the namespace label and the pod label, as a template writes them.
+    fn in_template(self) -> [&'static str; 2] {
+        if let Self::Known(labels) = self { labels.in_template() } else { EXPORTED_LABELS }
+    }
 }
 
 /// Returns the queries for the labels of some series that may count the workload's requests, on any cluster.
-pub(crate) fn label_queries() -> &'static [Template] {
-    static QUERIES: LazyLock<Vec<Template>> = LazyLock::new(build_label_queries);
+pub(crate) fn label_queries() -> &'static [(LabelPair, Template)] {
+    static QUERIES: LazyLock<Vec<(LabelPair, Template)>> = LazyLock::new(build_label_queries);
     &QUERIES
 }
 
-fn build_label_queries() -> Vec<Template> {
+fn build_label_queries() -> Vec<(LabelPair, Template)> {
     let counters: BTreeSet<String> = ROWS.iter().map(|row| row.counter.replace('.', "[.]")).collect();
     let counters = Vec::from_iter(counters).join("|");
     let ingress = INGRESS_COUNTERS.join("|");
@@ -91,7 +102,8 @@ fn build_label_queries() -> Vec<Template> {
             select(&ingress, "")
         ))
     };
-    list_label_pairs().map(build).collect()
+    let pairs = PodLabels::ALL.into_iter().map(LabelPair::Known).chain([LabelPair::Exported]);
+    pairs.map(|pair| (pair, build(pair.in_template()))).collect()
 }
 
 /// Returns the query for the time of the namespace's latest scrape in the last hour, in Unix seconds.
@@ -109,28 +121,27 @@ fn is_cluster_label(name: &str) -> bool {
 struct Found<'a> {
     labels: &'a Labels,
     metric: &'a str,
-    /// The index of the query.
-    query: usize,
+    queried: LabelPair,
 }
 
 impl Mismatch {
     /// Reads the results of [`label_queries`] and [`last_scrape_query`]. `max_lag` is the age at which data is too old.
     pub fn find(
-        results: &[QueryResult],
+        results: &[(LabelPair, &QueryResult)],
+        last_scrape: &QueryResult,
         expected: &ExpectedSeries<'_>,
         now: Timestamp,
         max_lag: TimeDelta,
     ) -> Option<Self> {
-        let (last_scrape, results) = results.split_last()?;
         let age = last_scrape.first_number().map(|seconds| now - Timestamp::from_secs_f64(seconds));
         if let Some(age) = age.filter(|age| *age > max_lag) {
             return Some(Self::OldData { seconds: Some(age.as_secs()) });
         }
         let mut found = Vec::new();
-        for (query, result) in results.iter().enumerate() {
+        for &(queried, result) in results {
             let QueryResult::Labels(series) = result else { continue };
             found.extend(
-                series.iter().filter_map(|labels| Some(Found { labels, metric: labels.get("__name__")?, query })),
+                series.iter().filter_map(|labels| Some(Found { labels, metric: labels.get("__name__")?, queried })),
             );
         }
         let (ingress, found): (Vec<_>, Vec<_>) = found.iter().partition(|one| INGRESS_COUNTERS.contains(&one.metric));
@@ -140,7 +151,7 @@ impl Mismatch {
         if let Some((first, pod)) = own.first() {
             let series: Vec<&Labels> = own.iter().map(|(one, _)| one.labels).collect();
             // In a large fleet, the member's own series may not be among those that were returned.
-            return match first.explain_pod_label(pod, expected)? {
+            return match first.explain_pod_label(pod, expected) {
                 labels @ Self::PodLabels { .. } => Some(labels),
                 other => Some(Self::of_cluster(&series, expected).unwrap_or(other)),
             };
@@ -151,9 +162,11 @@ impl Mismatch {
         let without_pod = counters.iter().find(|one| one.labels.keys().all(|name| !name.contains("pod")));
         let without_pod = without_pod.map(|one| Self::NoPodLabel { metric: one.metric.to_owned() });
         let found = without_pod.or_else(|| Some(Self::OnlyIngress { metric: ingress.first()?.metric.to_owned() }));
-        // Prometheus 2 rejects the later queries, which have quoted label names.
-        let is_unanswered = matches!(results.first(), Some(QueryResult::Failed(_)))
-            || results.iter().any(|result| matches!(result, QueryResult::Unavailable(_)));
+        let is_unanswered = results.iter().any(|(queried, result)| match result {
+            // Prometheus 2 rejects the queries that have quoted label names.
+            QueryResult::Failed(_) => *queried == LabelPair::Known(PodLabels::Configured),
+            other => matches!(other, QueryResult::Unavailable(_)),
+        });
         found.or(is_unanswered.then_some(Self::Unanswered))
     }
 
@@ -194,21 +207,21 @@ impl<'a> Found<'a> {
     fn find_pod_label(&self, workload: &str) -> Option<&'a String> {
         let prefix = format!("{workload}-");
         let mut labels = self.labels.iter().filter(|(_, value)| value.starts_with(&prefix)).map(|(name, _)| name);
-        let [_, queried] = list_label_pairs().nth(self.query)?;
+        let [_, queried] = self.queried.in_template();
         let is_queried = |name: &&String| *name == queried.trim_matches('"') || *name == "pod";
         labels.clone().find(is_queried).or_else(|| labels.find(|name| name.contains("pod") || *name == "instance"))
     }
 
     /// Returns why a series of the right cluster does not count, given its `pod` label.
-    fn explain_pod_label(&self, pod: &str, expected: &ExpectedSeries<'_>) -> Option<Mismatch> {
+    fn explain_pod_label(&self, pod: &str, expected: &ExpectedSeries<'_>) -> Mismatch {
         let source = expected.source.unwrap_or(SourceLabels::standard());
-        let [namespace, queried_pod] = match list_label_pairs().nth(self.query)? {
-            _ if self.query == 0 => [source.namespace.as_str(), source.pod.as_str()],
-            pair => pair.map(|name| name.trim_matches('"')),
+        let [namespace, queried_pod] = match self.queried {
+            LabelPair::Known(PodLabels::Configured) => [source.namespace.as_str(), source.pod.as_str()],
+            pair => pair.in_template().map(|name| name.trim_matches('"')),
         };
-        if pod == queried_pod && self.query < PodLabels::ALL.len() {
-            return Some(Mismatch::NotCounted { metric: self.metric.to_owned() });
+        if pod == queried_pod && self.queried != LabelPair::Exported {
+            return Mismatch::NotCounted { metric: self.metric.to_owned() };
         }
-        Some(Mismatch::PodLabels { namespace: namespace.to_owned(), pod: pod.to_owned() })
+        Mismatch::PodLabels { namespace: namespace.to_owned(), pod: pod.to_owned() }
     }
 }

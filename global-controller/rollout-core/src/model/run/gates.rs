@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::Run;
 use crate::common::{TimeDelta, Timestamp};
-use crate::gate::{Gate, GateDefaults, Metric};
+use crate::gate::{Gate, GateDefaults};
 use crate::model::{MemberPhase, MemberRecord};
 
 impl Run {
@@ -35,7 +35,8 @@ impl Run {
         gate.metrics.retain(|metric| !self.workloads_of(metric, "").is_empty());
         // The hub's agent cannot see the pods, so Prometheus counts their restarts.
         if self.payload.is_on_hub() {
-            let restarts: Vec<_> = gate.metrics.iter().filter_map(Metric::restart_metric).collect();
+            let restarts: Vec<_> =
+                gate.metrics.iter().filter_map(|metric| metric.restart_metric().map(Arc::new)).collect();
             gate.metrics.extend(restarts);
         }
         (!gate.metrics.is_empty() || !gate.alerts.is_empty()).then_some(gate)

@@ -1,0 +1,83 @@
+//! The headline, the evidence and the advice of each hold of the gate.
+
+use super::numbers::format_failures;
+use super::report::{describe_failure, describe_spreading};
+use super::series::describe_latest;
+use crate::analysis::assess::hold::{GateHold, Hold, HoldEvidence};
+use crate::analysis::series::state::Series;
+use crate::common::format;
+use crate::gate::Requests;
+
+/// What the status says about a kind of hold.
+pub(crate) struct HoldText {
+    /// Precedes the evidence.
+    pub headline: &'static str,
+    /// What to check first.
+    pub advice: Option<&'static str>,
+    /// When to `resume`. If that does not end the hold, it is the purpose of cordoning the cluster.
+    pub way_out: &'static str,
+}
+
+pub(crate) fn explain_hold(hold: GateHold) -> HoldText {
+    match hold {
+        GateHold::UnchangedFailing => HoldText {
+            headline: "The revision may have broken the old version",
+            advice: Some(
+                "Look for a change that the revision made to something shared, such as a schema. The run continues by itself if the clusters recover",
+            ),
+            way_out: "If they need the revision, or the cause is elsewhere",
+        },
+        GateHold::NoData => HoldText {
+            headline: "The request metrics have stopped",
+            advice: Some(
+                "Check whether the pods hang, and whether their metrics reach Prometheus. The run continues by itself when the metrics return",
+            ),
+            way_out: "To continue without the cluster",
+        },
+        GateHold::TrafficDropped => HoldText {
+            headline: "Traffic dropped after the update",
+            advice: Some("Check whether the requests hang"),
+            way_out: "If the drop is expected",
+        },
+        GateHold::PodCanaryNoTraffic => HoldText {
+            headline: "Too few requests reach the canary pods",
+            advice: None,
+            way_out: "If that is expected, as with long-lived connections",
+        },
+        GateHold::SlowerThanBaseline => HoldText {
+            headline: "Slower than before the update",
+            advice: None,
+            way_out: "If the revision is not the cause",
+        },
+        GateHold::EarlierStageFailing => HoldText {
+            headline: "Failing only in an earlier stage",
+            advice: None,
+            way_out: "If the revision is not the cause",
+        },
+    }
+}
+
+/// Describes the evidence of a hold, as a lowercase fragment.
+pub(crate) fn describe_hold(hold: &Hold<'_>) -> String {
+    match &hold.evidence {
+        HoldEvidence::Failure(failure) => describe_failure(failure),
+        HoldEvidence::Spreading(spreading) => describe_spreading(spreading),
+        HoldEvidence::Series { series, failures } => describe_with_failures(series, *failures),
+        HoldEvidence::NoPods { member, before } => format!(
+            "cluster {member} has had no pods since its update, but served {} requests in the {} before it",
+            before.requests.total.round(),
+            format::duration(before.seconds)
+        ),
+    }
+}
+
+/// Describes a series, with the failed requests of its member.
+fn describe_with_failures(series: &Series<'_>, failures: Option<Requests>) -> String {
+    // The evidence of a success rate without data already has them.
+    let is_counted =
+        series.has_failures() && !series.has_lost_traffic() && series.latest.is_some_and(|one| !one.total_is_empty);
+    match failures {
+        Some(failures) if !is_counted => format!("{}; {}", describe_latest(series), format_failures(failures)),
+        _ => describe_latest(series),
+    }
+}
