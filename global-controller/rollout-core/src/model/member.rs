@@ -86,7 +86,7 @@ pub struct MemberRecord {
     pub partial: bool,
     /// Whether the update was last seen waiting for a user, such as for manual pod deletion. The deadline restarts in full
     /// afterward (rules 18 and 22).
-    #[serde(default, rename = "awaitsPodDeletion", skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_deadline_suspended: bool,
 }
 

@@ -76,7 +76,7 @@ pub struct Run {
     /// What the run has done to members so far.
     pub effect: Effect,
     /// How far the run is with finding out whether it changes anything (rule 94).
-    #[serde(rename = "survey", default, skip_serializing_if = "crate::common::is_default")]
+    #[serde(default, skip_serializing_if = "crate::common::is_default")]
     pub no_op_check: NoOpCheck,
     /// Whether members would be able to roll back the payload.
     #[serde(default, skip_serializing_if = "RollbackCheck::is_pending")]

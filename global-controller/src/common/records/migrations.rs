@@ -3,6 +3,9 @@
 //! A store has records of several formats, and during an upgrade its replicas write different ones. A migration therefore
 //! recognizes an old record by its content, and leaves a current one unchanged. A field that is new with a default, or that
 //! was removed without changing the meaning of the others, needs none.
+//!
+//! A required field of the header or the plan keeps its name. During a rolling upgrade, a replica of format 2 skips a record
+//! that it cannot read, and would go on with an outdated one.
 
 mod facts;
 
@@ -21,7 +24,7 @@ struct Migration {
 }
 
 /// The migrations, oldest format first.
-const MIGRATIONS: [Migration; 5] = [
+const MIGRATIONS: [Migration; 7] = [
     Migration {
         applies_to: |key| matches!(key, Key::Header { .. } | Key::Plan { .. }),
         marker: r#""maxDrop":""#,
@@ -46,6 +49,16 @@ const MIGRATIONS: [Migration; 5] = [
         applies_to: |key| matches!(key, Key::Fact { key: FactKey::Images(_), .. }),
         marker: facts::SAMPLE_MARKER,
         apply: facts::convert_images,
+    },
+    Migration {
+        applies_to: |key| matches!(key, Key::Header { .. } | Key::Plan { .. }),
+        marker: r#""survey":""#,
+        apply: rename_no_op_check,
+    },
+    Migration {
+        applies_to: |key| matches!(key, Key::Member { .. }),
+        marker: r#""awaitsPodDeletion":true"#,
+        apply: |member| rename_field(member, "awaitsPodDeletion", "isDeadlineSuspended"),
     },
 ];
 
@@ -100,6 +113,22 @@ fn set_suspect_finding(sample: &mut Value) {
     }
 }
 
+/// Formats 1 and 2 had another name for a run's check whether it changes anything.
+fn rename_no_op_check(record: &mut Value) {
+    let rename = |run: &mut Value| rename_field(run, "survey", "noOpCheck");
+    record.get_mut("run").into_iter().for_each(rename);
+    items(record, "/earlier").for_each(rename);
+}
+
+/// Renames a field of this object only. Nested objects can have keys that users have chosen.
+fn rename_field(object: &mut Value, from: &str, to: &str) {
+    if let Value::Object(fields) = object
+        && let Some(value) = fields.remove(from)
+    {
+        fields.insert(to.to_owned(), value);
+    }
+}
+
 /// Returns the items of the list at a JSON pointer, if there is one.
 fn items<'a>(value: &'a mut Value, pointer: &str) -> impl Iterator<Item = &'a mut Value> + use<'a> {
     value.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten()
@@ -107,7 +136,7 @@ fn items<'a>(value: &'a mut Value, pointer: &str) -> impl Iterator<Item = &'a mu
 
 #[cfg(test)]
 mod tests {
-    use rollout_core::{Analysis, RateRule, Run};
+    use rollout_core::{Analysis, MemberRecord, RateRule, Run};
 
     use super::*;
     use crate::common::keys;
@@ -157,6 +186,41 @@ mod tests {
     fn sample_below_the_minimum_stays_suspect() {
         let migrated = migrate("samples/u/success-rate/m", r#"{"history":{"isBelowMinimum":true}}"#);
         assert_eq!(migrated, r#"{"history":{"finding":"Suspect"}}"#);
+    }
+
+    #[test]
+    fn runs_keep_their_no_op_check() {
+        let mut header = json!(HeaderRecord::of(&pipeline_state(&[json!({})])));
+        header["run"].as_object_mut().unwrap().remove("noOpCheck");
+        header["run"]["survey"] = json!("AllMembers");
+        let record: HeaderRecord = parse(&keys::header("u"), header.to_string().as_bytes()).unwrap();
+        assert_eq!(json!(record)["run"]["noOpCheck"], "AllMembers");
+        let plan = json!({"members": [], "earlier": [header["run"]]});
+        let record: PlanRecord = parse(&keys::plan("u"), plan.to_string().as_bytes()).unwrap();
+        assert_eq!(json!(record)["earlier"][0]["noOpCheck"], "AllMembers");
+    }
+
+    #[test]
+    fn suspended_deadline_stays_suspended() {
+        let mut member = json!(MemberRecord::default());
+        member["awaitsPodDeletion"] = json!(true);
+        let record: MemberRecord = parse(&keys::member("u", "m"), member.to_string().as_bytes()).unwrap();
+        assert_eq!(record, MemberRecord { is_deadline_suspended: true, ..MemberRecord::default() });
+    }
+
+    #[test]
+    fn user_content_with_the_name_of_a_renamed_field_is_unchanged() {
+        let content = json!({"survey": "survey:v1", "awaitsPodDeletion": true});
+        let run = json!({"payload": {"workload": {"images": content}}, "noOpCheck": "FirstMember"});
+        for (key, record) in [
+            (keys::header("u"), json!({"name": "survey", "run": run})),
+            (keys::plan("u"), json!({"members": ["survey"], "earlier": [run]})),
+            (keys::member("u", "survey"), json!({"restorePoint": content})),
+            (keys::assignment("m", "survey"), content.clone()),
+        ] {
+            let migrated: Value = serde_json::from_str(&migrate(&key, &record.to_string())).unwrap();
+            assert_eq!(migrated, record, "{key}");
+        }
     }
 
     #[test]
