@@ -189,7 +189,7 @@ impl Caches {
                 uid,
                 generation: desired.generation(),
                 revision: revision.cloned(),
-                needs_retry: stored.zip(revision).is_some_and(|(stored, one)| stored.state.needs_retry(one)),
+                is_quarantined: stored.zip(revision).is_some_and(|(stored, one)| stored.state.needs_retry(one)),
                 accepted_revision: stored.and_then(|stored| stored.state.accepted_revision().cloned()),
                 accepted_generation: stored.map_or(0, StoredRollout::accepted_generation),
                 passed: stored.map(|stored| stored.state.passed_stages()).unwrap_or_default(),

@@ -27,9 +27,8 @@ pub struct DependencyInfo {
     pub generation: i64,
     /// The revision of its spec. `None` if the spec has no payload, is invalid or is not validated yet.
     pub revision: Option<Revision>,
-    /// Whether `revision` was rolled back, and runs again only after `retry`.
-    #[serde(rename = "isQuarantined")]
-    pub needs_retry: bool,
+    /// Whether `revision` runs again only after `retry`. That includes a failure in what may be a shared outage (rule 90).
+    pub is_quarantined: bool,
     /// Its accepted revision.
     pub accepted_revision: Option<Revision>,
     /// The generation at which the accepted revision's first retained run started, or 0 if unknown.

@@ -27,8 +27,7 @@ struct RevisionRecord {
     /// The hash of the payload.
     revision: Revision,
     /// Whether clusters may keep the payload.
-    #[serde(rename = "standing")]
-    phase: RevisionPhase,
+    standing: RevisionPhase,
     /// Whether the payload has ever passed all stages, so that it may have served for months.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     was_accepted: bool,
@@ -110,7 +109,7 @@ impl RevisionRecord {
         use Quarantine::{Present, Removed};
         use RevisionEvent as Event;
         use RevisionPhase::{Accepted, InProgress, Quarantined, Rejected, Replaced, Submitted, Superseded};
-        match (event, self.phase) {
+        match (event, self.standing) {
             (Event::Assigned, Submitted | Accepted | Replaced) => InProgress,
             (Event::Accepted, _) => Accepted,
             (Event::Failed, InProgress | Superseded | Rejected | Accepted | Replaced)
@@ -130,10 +129,10 @@ impl Revisions {
     pub(super) fn record(&mut self, revision: &Revision, event: RevisionEvent, runs: &[Run]) {
         let index = self.find_or_add(revision);
         let record = &mut self.0[index];
-        let before = record.phase;
-        record.phase = record.phase_after(event);
+        let before = record.standing;
+        record.standing = record.phase_after(event);
         record.was_accepted |= event == RevisionEvent::Accepted;
-        record.is_inherited &= matches!(record.phase, RevisionPhase::Quarantined(_));
+        record.is_inherited &= matches!(record.standing, RevisionPhase::Quarantined(_));
         // The order decides which revision is later. If v2 runs again after v3, it becomes the later one: at its start
         // if clusters may still have it, and otherwise with its first assignment.
         let is_newest = match (event, before) {
@@ -150,7 +149,7 @@ impl Revisions {
         // The event also affects other revisions. If v3 has superseded v2 and fails, v2 is rejected too.
         for index in 0..self.0.len() {
             let is_replaced = event == RevisionEvent::Accepted && self.0[index].revision != *revision;
-            self.0[index].phase = match self.phase_among(runs, index) {
+            self.0[index].standing = match self.phase_among(runs, index) {
                 RevisionPhase::Accepted if is_replaced => RevisionPhase::Replaced,
                 phase => phase,
             };
@@ -161,8 +160,8 @@ impl Revisions {
     /// Returns the phase of the record at `index`, given the runs that could still accept or replace its revision.
     fn phase_among(&self, runs: &[Run], index: usize) -> RevisionPhase {
         let record = &self.0[index];
-        if !matches!(record.phase, RevisionPhase::InProgress | RevisionPhase::Superseded | RevisionPhase::Rejected) {
-            return record.phase;
+        if !matches!(record.standing, RevisionPhase::InProgress | RevisionPhase::Superseded | RevisionPhase::Rejected) {
+            return record.standing;
         }
         // Clusters keep a stopped v2 while a later v3 is in progress, because v3 will replace it. A candidate without a
         // position has not been assigned yet, so it is later. Without such a run, v2 must be rolled back (rule 30).
@@ -195,7 +194,7 @@ impl Revisions {
     /// Returns a revision whose phase contradicts the runs, because an event was not recorded.
     pub(crate) fn find_outdated(&self, runs: &[Run]) -> Option<&Revision> {
         let mut records = self.0.iter().enumerate();
-        let (_, record) = records.find(|(index, record)| record.phase != self.phase_among(runs, *index))?;
+        let (_, record) = records.find(|(index, record)| record.standing != self.phase_among(runs, *index))?;
         Some(&record.revision)
     }
 
@@ -210,7 +209,7 @@ impl Revisions {
         let revision = revision.clone();
         self.0.push(RevisionRecord {
             revision,
-            phase: RevisionPhase::Submitted,
+            standing: RevisionPhase::Submitted,
             was_accepted: false,
             is_inherited: false,
             held_by: None,
@@ -219,12 +218,12 @@ impl Revisions {
     }
 
     fn prune(&mut self) {
-        self.keep_newest(0, |record| record.phase == RevisionPhase::Submitted && record.held_by.is_none());
-        self.keep_newest(MAX_REPLACED, |record| record.phase == RevisionPhase::Replaced && record.held_by.is_none());
+        self.keep_newest(0, |record| record.standing == RevisionPhase::Submitted && record.held_by.is_none());
+        self.keep_newest(MAX_REPLACED, |record| record.standing == RevisionPhase::Replaced && record.held_by.is_none());
         self.keep_newest(MAX_REVISIONS, |record| {
-            matches!(record.phase, RevisionPhase::Superseded | RevisionPhase::Rejected)
+            matches!(record.standing, RevisionPhase::Superseded | RevisionPhase::Rejected)
         });
-        self.keep_newest(MAX_REVISIONS, |record| matches!(record.phase, RevisionPhase::Quarantined(_)));
+        self.keep_newest(MAX_REVISIONS, |record| matches!(record.standing, RevisionPhase::Quarantined(_)));
     }
 
     /// Removes the oldest of the counted records until `limit` of them are left.
@@ -235,7 +234,7 @@ impl Revisions {
 
     /// Returns the phase of a revision.
     pub fn phase_of(&self, revision: &Revision) -> RevisionPhase {
-        self.find(revision).map_or(RevisionPhase::Submitted, |record| record.phase)
+        self.find(revision).map_or(RevisionPhase::Submitted, |record| record.standing)
     }
 
     /// Returns whether a revision runs again only after `retry`.
@@ -250,23 +249,23 @@ impl Revisions {
 
     /// Returns the quarantined revisions, oldest first.
     pub fn quarantined(&self) -> impl Iterator<Item = &Revision> {
-        self.0.iter().filter(|record| matches!(record.phase, RevisionPhase::Quarantined(_))).map(|one| &one.revision)
+        self.0.iter().filter(|record| matches!(record.standing, RevisionPhase::Quarantined(_))).map(|one| &one.revision)
     }
 
     /// Returns the revisions that clusters may have although they are neither accepted nor replaced, oldest first.
     pub(crate) fn unaccepted(&self) -> impl Iterator<Item = &Revision> {
-        self.0.iter().filter(|record| record.phase.is_unaccepted()).map(|record| &record.revision)
+        self.0.iter().filter(|record| record.standing.is_unaccepted()).map(|record| &record.revision)
     }
 
     /// Returns whether clusters may have an [unaccepted](Self::unaccepted) revision that is later than `revision`.
     pub(super) fn has_unaccepted_after(&self, revision: &Revision) -> bool {
         let mut later = self.0.iter().rev().take_while(|record| record.revision != *revision);
-        later.any(|record| record.phase.is_unaccepted())
+        later.any(|record| record.standing.is_unaccepted())
     }
 
     /// Orders the [unaccepted](Self::unaccepted) revisions. Any other revision has no position.
     pub(super) fn position_of(&self, revision: &Revision) -> Option<usize> {
-        self.0.iter().rposition(|record| record.phase.is_unaccepted() && record.revision == *revision)
+        self.0.iter().rposition(|record| record.standing.is_unaccepted() && record.revision == *revision)
     }
 
     /// Returns the rejected revision because of which a revision waits for `resume`.

@@ -121,7 +121,7 @@ fn find_wait(
         let required = required.get(name);
         let in_stage = stage.and_then(|stage| current.in_stage(stage));
         // If app needs database v2, and v2 was quarantined or reverted to v1, waiting does not help.
-        let has_stopped = (current.needs_retry && current.passed.is_empty())
+        let has_stopped = (current.is_quarantined && current.passed.is_empty())
             || (current.revision.is_some() && current.revision == current.accepted_revision);
         match required.and_then(|required| required.revision.clone()) {
             _ if required.is_some_and(|required| current.satisfies(required)) => None,

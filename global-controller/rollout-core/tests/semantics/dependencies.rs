@@ -29,7 +29,7 @@ fn set_ledger(sim: &mut Simulation, spec: (&str, i64), accepted: (&str, i64)) {
 }
 
 fn quarantine_ledger(sim: &mut Simulation) {
-    sim.hub.dependencies.rollouts.get_mut("ledger").unwrap().needs_retry = true;
+    sim.hub.dependencies.rollouts.get_mut("ledger").unwrap().is_quarantined = true;
     sim.settle();
 }
 

@@ -56,7 +56,7 @@ fn rule_60_dependent_is_notified_only_of_what_it_reads() {
     assert_eq!(read()["db"].accepted_revision.as_ref(), Some(&revision));
     state.record_event(&revision, rollout_core::RevisionEvent::Failed);
     assert_eq!(store(&state), ["app"]);
-    assert!(read()["db"].needs_retry);
+    assert!(read()["db"].is_quarantined);
 
     let metadata = json!({"name": "db", "uid": "db", "generation": 2, "deletionTimestamp": "2026-01-01T00:00:00Z"});
     assert_eq!(apply(&caches, HubRollout::new(checkout(&json!({"metadata": metadata})))), ["app"]);
