@@ -30,7 +30,7 @@ const MINUTE: TimeDelta = TimeDelta::from_mins(1);
 
 /// The journal partition that holds all runs.
 pub(crate) const RUNS_PARTITION: JournalPartition<'static> =
-    JournalPartition { retention: Retention::Long, name: "runs" };
+    JournalPartition { retention: Retention::Lasting, name: "runs" };
 
 fn decisions_partition(uid: &str, run: i64) -> String {
     format!("decisions/{uid}/{run:08}")
@@ -117,7 +117,7 @@ fn record_runs(state: &RolloutState, runs: &[RunRecord]) -> Result<Option<Op>, s
 /// Returns the operations that archive a decision: as a whole under the latest run, and in part under each earlier one.
 pub(crate) fn record_decision(uid: &str, record: &DecisionRecord) -> Result<Vec<Op>, serde_json::Error> {
     let put = |name: String, record: &DecisionRecord| {
-        let partition = JournalPartition { retention: Retention::Long, name: &name };
+        let partition = JournalPartition { retention: Retention::Lasting, name: &name };
         records::put(
             partition.key(journal_time(Timestamp::from_millis(record.at)), &format!("{:012}", record.number)),
             record,
@@ -149,9 +149,9 @@ pub(crate) fn record_round(
             round,
         )
     };
-    let mut operations = vec![put(Retention::Short)?];
+    let mut operations = vec![put(Retention::Brief)?];
     if is_first_of_minute || round.has_failure() {
-        operations.push(put(Retention::Long)?);
+        operations.push(put(Retention::Lasting)?);
     }
     Ok(operations)
 }

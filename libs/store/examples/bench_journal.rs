@@ -62,9 +62,11 @@ async fn main() {
         let started = Instant::now();
         let (name, partition) = (decisions_partition(run), curves_partition(run));
         let decisions =
-            store.journal(JournalPartition { retention: Retention::Long, name: &name }, None, 1000).await.unwrap();
-        let rounds =
-            store.journal(JournalPartition { retention: Retention::Long, name: &partition }, None, 1000).await.unwrap();
+            store.journal(JournalPartition { retention: Retention::Lasting, name: &name }, None, 1000).await.unwrap();
+        let rounds = store
+            .journal(JournalPartition { retention: Retention::Lasting, name: &partition }, None, 1000)
+            .await
+            .unwrap();
         assert_eq!((decisions.records.len() as u64, rounds.records.len() as u64), (DECISIONS, ROUNDS));
         println!("read the {which} run in {:.1} ms", started.elapsed().as_secs_f64() * 1e3);
     }
@@ -119,7 +121,7 @@ async fn measure_open(dir: &Path) {
 
 /// Maximum number of unsealed records left in the table. Slightly more than one journal file holds.
 const MAX_UNSEALED_RECORDS: usize = 9_000;
-const RUNS: JournalPartition<'static> = JournalPartition { retention: Retention::Long, name: "runs" };
+const RUNS: JournalPartition<'static> = JournalPartition { retention: Retention::Lasting, name: "runs" };
 
 fn decisions_partition(run: u64) -> String {
     format!("decisions/1b4e28ba-2fa1-11d2-883f-0016d3cca427/{run:08}")
@@ -155,7 +157,7 @@ async fn open_with(dir: &Path, snapshots: SnapshotPolicy) -> Store {
 async fn write_run(store: &Store, run: u64, key: impl Fn(JournalPartition<'_>, u64, &str) -> String) -> usize {
     let (start, mut ops) = (START_MILLIS + run * RUN_MILLIS, Vec::new());
     let (decisions, curves) = (decisions_partition(run), curves_partition(run));
-    let partition = |name| JournalPartition { retention: Retention::Long, name };
+    let partition = |name| JournalPartition { retention: Retention::Lasting, name };
     for number in 0..DECISIONS {
         let at = start + number * 30_000;
         ops.push((key(partition(&decisions), at, &format!("{number:012}")), decision(run, number, at)));

@@ -33,26 +33,24 @@ pub(crate) const LISTINGS: &str = "journal-files/";
 /// Key prefix of the truncation markers.
 pub(crate) const TRUNCATION_MARKERS: &str = "journal-ends/";
 
-/// The retention class of a record.
+/// The retention class of a record. Its name is part of the keys and file names that all replicas share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Retention {
     /// Details that are useful for a few weeks.
-    #[serde(rename = "brief")]
-    Short,
+    Brief,
     /// Long-term history.
-    #[serde(rename = "lasting")]
-    Long,
+    Lasting,
 }
 
 impl Retention {
     /// All classes, in deletion order.
-    pub(crate) const ALL: [Self; 2] = [Self::Short, Self::Long];
+    pub(crate) const ALL: [Self; 2] = [Self::Brief, Self::Lasting];
 
     pub(crate) fn as_str(self) -> &'static str {
         match self {
-            Self::Short => "brief",
-            Self::Long => "lasting",
+            Self::Brief => "brief",
+            Self::Lasting => "lasting",
         }
     }
 
@@ -66,9 +64,9 @@ impl Retention {
 pub struct JournalLimits {
     /// Maximum bytes on each replica's disk.
     pub bytes: u64,
-    /// Maximum age of long-retention records.
+    /// Maximum age of lasting records.
     pub long_retention: Duration,
-    /// Maximum age of short-retention records.
+    /// Maximum age of brief records.
     pub short_retention: Duration,
 }
 
@@ -86,8 +84,8 @@ impl Default for JournalLimits {
 impl JournalLimits {
     pub(crate) fn max_age(&self, retention: Retention) -> Duration {
         match retention {
-            Retention::Short => self.short_retention,
-            Retention::Long => self.long_retention,
+            Retention::Brief => self.short_retention,
+            Retention::Lasting => self.long_retention,
         }
     }
 }
@@ -201,7 +199,7 @@ mod tests {
 
     #[test]
     fn record_key_round_trips() {
-        let partition = JournalPartition { retention: Retention::Long, name: "run/u/7" };
+        let partition = JournalPartition { retention: Retention::Lasting, name: "run/u/7" };
         let key = partition.key(12, "decision-3");
         assert_eq!(key, "journal/lasting/run/u/7/0000000000012/decision-3");
         let record_key = RecordKey::parse(&key).unwrap();

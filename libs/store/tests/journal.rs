@@ -11,7 +11,7 @@ use common::*;
 use store::backup::Backup;
 use store::{Config, ExceededLimit, JournalLimits, JournalPartition, Op, Retention, Store, Tuning, restore};
 
-const RUNS: JournalPartition<'static> = JournalPartition { retention: Retention::Long, name: "runs" };
+const RUNS: JournalPartition<'static> = JournalPartition { retention: Retention::Lasting, name: "runs" };
 const RECORDS: u64 = 400;
 /// A time in 2100, so that no record expires.
 const START_MILLIS: u64 = 4_102_444_800_000;

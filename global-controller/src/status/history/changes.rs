@@ -60,7 +60,7 @@ fn partition_name(member: &str) -> String {
 
 /// Changes have the short retention, which is deleted first, so that a large fleet cannot displace the run history.
 fn partition(name: &str) -> JournalPartition<'_> {
-    JournalPartition { retention: Retention::Short, name }
+    JournalPartition { retention: Retention::Brief, name }
 }
 
 /// Returns the key and value of the record for what a report's `log` adds to its version `recorded_until`, if anything.

@@ -202,7 +202,7 @@ async fn find_run(store: &Store, uid: &str, number: i64) -> Result<Option<RunRec
     let next = number.saturating_add(1);
     for partition in [overlaps_partition(uid, number), decisions_partition(uid, next), decisions_partition(uid, number)]
     {
-        let page = store.journal(JournalPartition { retention: Retention::Long, name: &partition }, None, 1).await?;
+        let page = store.journal(JournalPartition { retention: Retention::Lasting, name: &partition }, None, 1).await?;
         let Some(last) = page.records.first() else { continue };
         if let Some(found) = find_run_before(store, uid, number, Some((last.at_millis + 1, String::new()))).await? {
             return Ok(Some(found));
@@ -247,7 +247,7 @@ pub(crate) async fn older_decisions(
     for run in (0..=run).rev().take(MAX_RUNS) {
         let partition = decisions_partition(uid, run);
         let mut pager =
-            JournalPager::new(store, JournalPartition { retention: Retention::Long, name: &partition }, PAGE_SIZE);
+            JournalPager::new(store, JournalPartition { retention: Retention::Lasting, name: &partition }, PAGE_SIZE);
         while decisions.len() < limit
             && let Some(page) = pager.next().await?
         {
@@ -294,7 +294,7 @@ async fn read_decisions(store: &Store, uid: &str, run: i64) -> Result<(Vec<Decis
     }
     let mut gaps = HistoryGaps::default();
     for partition in [overlaps_partition(uid, run), decisions_partition(uid, run)] {
-        let partition = JournalPartition { retention: Retention::Long, name: &partition };
+        let partition = JournalPartition { retention: Retention::Lasting, name: &partition };
         let page = store.journal(partition, None, MAX_DECISIONS).await?;
         for record in &page.records {
             let decision = decode(&record.name, &record.value);
@@ -317,7 +317,7 @@ async fn read_rounds(
 ) -> Result<Vec<MeasurementRound>, ReadError> {
     let partition = rounds_partition(uid, run);
     let mut rounds: BTreeMap<(String, i64), MeasurementRound> = BTreeMap::new();
-    for retention in [Retention::Short, Retention::Long] {
+    for retention in [Retention::Brief, Retention::Lasting] {
         let mut pager = JournalPager::new(store, JournalPartition { retention, name: &partition }, ROUND_PAGE_SIZE);
         let mut count = 0;
         while count < MAX_ROUNDS.0

@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn short_retention_and_oldest_records_are_deleted_first() {
         let bytes_by_hour =
-            [((Retention::Short, 10), 50), ((Retention::Short, 11), 50), ((Retention::Long, 9), 60)].into();
+            [((Retention::Brief, 10), 50), ((Retention::Brief, 11), 50), ((Retention::Lasting, 9), 60)].into();
         let day = Duration::from_hours(24);
         let limits = |bytes| JournalLimits { bytes, long_retention: day, short_retention: day };
         let now = Duration::from_hours(12);
@@ -184,21 +184,24 @@ mod tests {
         let until = |hour: u64| hour * HOUR_MILLIS - 1;
         assert_eq!(
             retention_cutoffs(&bytes_by_hour, limits(110), now),
-            [(Retention::Short, (until(11), ExceededLimit::Bytes))].into()
+            [(Retention::Brief, (until(11), ExceededLimit::Bytes))].into()
         );
         assert_eq!(
             retention_cutoffs(&bytes_by_hour, limits(0), now),
             [
-                (Retention::Short, (until(12), ExceededLimit::Bytes)),
-                (Retention::Long, (until(10), ExceededLimit::Bytes))
+                (Retention::Brief, (until(12), ExceededLimit::Bytes)),
+                (Retention::Lasting, (until(10), ExceededLimit::Bytes))
             ]
             .into()
         );
         let later = Duration::from_hours(35);
         assert_eq!(
             retention_cutoffs(&bytes_by_hour, limits(160), later),
-            [(Retention::Short, (until(11), ExceededLimit::Age)), (Retention::Long, (until(10), ExceededLimit::Age))]
-                .into()
+            [
+                (Retention::Brief, (until(11), ExceededLimit::Age)),
+                (Retention::Lasting, (until(10), ExceededLimit::Age))
+            ]
+            .into()
         );
     }
 }

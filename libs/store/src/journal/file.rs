@@ -277,7 +277,7 @@ mod tests {
     fn sample_records(count: u64) -> Vec<KeyValue> {
         let record = |n: u64| {
             let name = format!("run/{:05}", n / 10);
-            let key = JournalPartition { retention: Retention::Long, name: &name }.key(1000 + n, "x");
+            let key = JournalPartition { retention: Retention::Lasting, name: &name }.key(1000 + n, "x");
             KeyValue { key, value: format!("value {n} ").repeat(30).into(), revision: n }
         };
         (0..count).map(record).collect()

@@ -14,8 +14,8 @@ use crate::journal::{LISTINGS, RECORDS, RecordKey, Retention, file};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Listing {
-    #[serde(rename = "lifetime")]
-    pub(crate) retention: Retention,
+    /// The retention class of the file's records.
+    pub(crate) lifetime: Retention,
     /// All records of this retention class up to this revision are in this file or an earlier one.
     pub(crate) revision: u64,
     /// Number of records.
@@ -58,7 +58,7 @@ fn read_listings(found: Vec<KeyValue>) -> BTreeMap<String, Listing> {
 /// count, because the restored store recreates it.
 pub(crate) fn count_missing_files(table: &Table, in_backup: &BTreeSet<String>) -> usize {
     let is_in_table = |listing: &Listing| {
-        let found = records(listing.retention, listing.revision, |prefix, after| table.page(prefix, after, MAX_PAGE));
+        let found = records(listing.lifetime, listing.revision, |prefix, after| table.page(prefix, after, MAX_PAGE));
         file::digest(&found) == listing.digest
     };
     listings_in(table).iter().filter(|(name, listing)| !in_backup.contains(*name) && !is_in_table(listing)).count()

@@ -12,7 +12,7 @@ pub const LINE_PREFIX: &str = "@";
 pub const CONFIG_ENV: &str = "STORE_TEST_PROCESS_CONFIG";
 
 /// The journal partition that [`Request::Journal`] reads.
-pub const PARTITION: JournalPartition<'static> = JournalPartition { retention: Retention::Long, name: "runs" };
+pub const PARTITION: JournalPartition<'static> = JournalPartition { retention: Retention::Lasting, name: "runs" };
 
 /// The configuration of a replica process.
 #[derive(Clone, Debug, Serialize, Deserialize)]

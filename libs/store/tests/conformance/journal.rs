@@ -7,8 +7,8 @@ use store::{ExceededLimit, JournalPartition, JournalRecord, Op, Retention, Store
 use crate::backend::{Backend, Requirement};
 use crate::common::eventually;
 
-const RUNS: JournalPartition<'static> = JournalPartition { retention: Retention::Long, name: "runs" };
-const OTHERS: JournalPartition<'static> = JournalPartition { retention: Retention::Long, name: "runs-of-others" };
+const RUNS: JournalPartition<'static> = JournalPartition { retention: Retention::Lasting, name: "runs" };
+const OTHERS: JournalPartition<'static> = JournalPartition { retention: Retention::Lasting, name: "runs-of-others" };
 
 fn now_millis() -> u64 {
     u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()

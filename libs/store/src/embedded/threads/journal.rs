@@ -106,7 +106,7 @@ impl JournalMaintainer {
         if !is_corrupt && journal.digests().get(name) == Some(&listing.digest) {
             return Ok(());
         }
-        let records = self.records_in_table(listing.retention, listing.revision);
+        let records = self.records_in_table(listing.lifetime, listing.revision);
         if file::digest(&records) == listing.digest {
             return self.save_file(name, records).await.map(drop);
         }
@@ -140,7 +140,7 @@ impl JournalMaintainer {
         let mut unsealed = self.records_in_table(retention, upto);
         // Ignore a file that this replica cannot obtain. The next file includes its records.
         let digests = self.shared.journal.intact_digests();
-        let newest = listings.iter().rfind(|(_, listing)| listing.retention == retention);
+        let newest = listings.iter().rfind(|(_, listing)| listing.lifetime == retention);
         let newest = newest.filter(|(name, listing)| digests.get(*name) == Some(&listing.digest));
         if let Some((name, listing)) = newest {
             let sealed: Vec<KeyValue> = unsealed.extract_if(.., |record| record.revision <= listing.revision).collect();
@@ -162,7 +162,8 @@ impl JournalMaintainer {
         let records = unsealed.len();
         let index = self.save_file(&name, unsealed).await?;
         let last_millis = last_millis.unwrap_or_default();
-        let listing = Listing { retention, revision, records, bytes: index.bytes, last_millis, digest: index.digest };
+        let listing =
+            Listing { lifetime: retention, revision, records, bytes: index.bytes, last_millis, digest: index.digest };
         tracing::info!(name, records, bytes = listing.bytes, "sealed journal file");
         let key = format!("{LISTINGS}{name}");
         let put = Op::Put { key: key.clone(), value: Bytes::from(serde_json::to_vec(&listing)?) };
@@ -209,7 +210,7 @@ impl JournalMaintainer {
         for retention in Retention::ALL {
             let oldest_retained = now.saturating_sub(limits.max_age(retention)).as_millis();
             let is_old = |at_millis: u64| u128::from(at_millis) < oldest_retained;
-            for (name, listing) in listings.iter().filter(|(_, listing)| listing.retention == retention) {
+            for (name, listing) in listings.iter().filter(|(_, listing)| listing.lifetime == retention) {
                 let reason = match (is_old(listing.last_millis), bytes > limits.bytes) {
                     (true, _) => ExceededLimit::Age,
                     (false, true) => ExceededLimit::Bytes,
