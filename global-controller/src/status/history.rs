@@ -13,6 +13,7 @@
 //! is a tombstone for the run's previous record.
 
 pub(crate) mod changes;
+mod cursor;
 pub(crate) mod read;
 
 use crds::{DecisionRecord, Payload, RunOutcome, RunRecord};

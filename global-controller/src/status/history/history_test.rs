@@ -58,17 +58,6 @@ fn run_is_recorded_only_by_the_decision_that_finishes_it() {
 }
 
 #[test]
-fn cursor_neither_leaks_filtered_rollouts_nor_repeats_runs() {
-    let mut next = None;
-    for (at, name, expected) in
-        [(9, None, "10/"), (8, None, "9/"), (8, Some("mine"), "8/mine"), (8, None, "8/mine"), (7, None, "8/")]
-    {
-        read::advance_cursor(&mut next, at, name);
-        assert_eq!(next.as_deref(), Some(expected));
-    }
-}
-
-#[test]
 fn abandoned_run_has_an_outcome_and_finish_time() {
     let mut state = state_after_runs("checkout", "u", 1);
     (state.history.runs[0].outcome, state.history.runs[0].finished_at) = (None, None);

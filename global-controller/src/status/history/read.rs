@@ -6,6 +6,7 @@ use crds::{DecisionRecord, HistoryGaps, MeasurementRound, RunDetails, RunList, R
 use rollout_core::{RolloutState, RunHistoryEntry, RunNumber, Timestamp};
 use store::{ExceededLimit, JournalPage, JournalPartition, ReadError, Retention, Store};
 
+use super::cursor::RunsCursor;
 use super::{RUNS_PARTITION, decisions_partition, overlaps_partition, payload_lines, rounds_partition};
 use crate::cache::SharedMirror;
 use crate::common::keys;
@@ -72,8 +73,6 @@ pub(crate) fn to_api_run(state: &RolloutState, run: &RunHistoryEntry) -> crds::R
 
 /// Lists finished runs, newest first, for the rollout names that `include` accepts. The `next` cursor never names an
 /// excluded rollout.
-///
-/// A cursor is a position, followed by `~UID.RUN` for each tombstone whose record is on a later page.
 pub(crate) async fn list_runs(
     store: &Store,
     include: impl Fn(&str) -> bool,
@@ -81,11 +80,9 @@ pub(crate) async fn list_runs(
     limit: usize,
 ) -> Result<RunList, ReadError> {
     let mut list = RunList::default();
-    let mut cursor = before.unwrap_or_default().split('~');
-    let before = cursor.next();
-    let mut tombstones: BTreeSet<String> = cursor.map(str::to_owned).collect();
+    let mut cursor = RunsCursor::parse(before.unwrap_or_default());
     let mut pager =
-        JournalPager { before: before.and_then(parse_cursor), ..JournalPager::new(store, RUNS_PARTITION, PAGE_SIZE) };
+        JournalPager { before: cursor.position.take(), ..JournalPager::new(store, RUNS_PARTITION, PAGE_SIZE) };
     'pages: for _ in 0..MAX_SCANNED / PAGE_SIZE {
         let Some(page) = pager.next().await? else { break };
         list.gaps = history_gaps(&page, list.gaps.unreadable_records);
@@ -99,23 +96,20 @@ pub(crate) async fn list_runs(
                 list.gaps.unreadable_records += usize::from(runs.is_none());
                 // Within one decision, the later run comes first.
                 for entry in runs.into_iter().flatten().rev() {
-                    let id = format!("{}.{}", entry.uid, entry.run.run);
                     if entry.run.outcome.is_none() {
-                        tombstones.insert(id);
-                    } else if !tombstones.remove(&id) {
+                        cursor.add_tombstone(&entry);
+                    } else if !cursor.take_tombstone(&entry) {
                         list.runs.push(entry);
                     }
                 }
             }
-            advance_cursor(&mut list.next, record.at_millis, included.then_some(&record.name));
+            cursor.advance(record.at_millis, included.then_some(&record.name));
         }
         if !page.more {
-            list.next = None;
+            cursor.position = None;
         }
     }
-    if let Some(next) = &mut list.next {
-        next.extend(tombstones.iter().flat_map(|id| ["~", id.as_str()]));
-    }
+    list.next = cursor.position.is_some().then(|| cursor.to_string());
     Ok(list)
 }
 
@@ -145,23 +139,6 @@ impl<'a> JournalPager<'a> {
         self.is_done = !page.more;
         Ok(Some(page))
     }
-}
-
-/// Advances the cursor past a record. `name` is set only if the record was returned to the caller.
-///
-/// A cursor without a name rescans all records of that millisecond, so it never replaces a named cursor for the same
-/// millisecond.
-pub(crate) fn advance_cursor(next: &mut Option<String>, at: u64, name: Option<&str>) {
-    match name {
-        Some(name) => *next = Some(format!("{at}/{name}")),
-        None if next.as_deref().and_then(parse_cursor).is_some_and(|(time, name)| time == at && !name.is_empty()) => {}
-        None => *next = Some(format!("{}/", at + 1)),
-    }
-}
-
-fn parse_cursor(text: &str) -> Option<(u64, String)> {
-    let (at, name) = text.split_once('/')?;
-    Some((at.parse().ok()?, name.to_owned()))
 }
 
 /// Returns a run with its decisions and measurements, or `None` if the run is unknown.
