@@ -57,8 +57,19 @@ pub(super) fn may_delete(object: &ObjectRef, live: &Value) -> bool {
     order::may_delete(object) && is_created_by_agent(live)
 }
 
+/// Returns the names that a hook's object may have, in order of preference. A dry run has no `token`.
+pub(super) fn candidate_names(name: &str, token: Option<&str>) -> [String; 3] {
+    // Each run of a Job with a keep annotation needs a name of its own. With another salt, an agent that is upgraded during
+    // the event would not find the Job, and would run the hook twice.
+    let salt = match token {
+        Some(token) => format!(r#"Some("{token}")"#),
+        None => "None".to_owned(),
+    };
+    [name.to_owned(), alternate_name(name, ""), alternate_name(name, &salt)]
+}
+
 /// Returns the name for a hook whose own name is taken. It has at most 63 characters, the limit for a Job.
-pub(super) fn alternate_name(name: &str, salt: &str) -> String {
+fn alternate_name(name: &str, salt: &str) -> String {
     format!("{}-{:.8}", format!("{name:.54}").trim_end_matches('.'), short_sha256(&format!("{name}{salt}")))
 }
 
@@ -148,6 +159,13 @@ mod tests {
             assert_eq!(handle_existing(&hook(kind, policy), &live, Some("current")), expected, "{kind} {live}");
         }
         assert_eq!(alternate_name(&"a".repeat(63), "").len(), 63);
+    }
+
+    #[test]
+    fn candidate_names_are_the_same_in_every_release() {
+        let names = candidate_names("migrate", Some("pre-upgrade 1/7 1700000000"));
+        assert_eq!(names, ["migrate", "migrate-3bc801a3", "migrate-6ce502b8"]);
+        assert_eq!(candidate_names("migrate", None)[2], "migrate-09b7a9c7");
     }
 
     #[test]

@@ -166,12 +166,7 @@ impl Applier {
     async fn find_slot(&self, hook: &DesiredHook, token: Option<&str>) -> Result<Option<Slot>, Error> {
         let listed = &hook.target.object;
         let Some(kind) = self.find_allowed_kind(listed).await? else { return Ok(None) };
-        // Each run of a Job with a keep annotation needs a name of its own.
-        for name in [
-            listed.name.clone(),
-            plan::alternate_name(&listed.name, ""),
-            plan::alternate_name(&listed.name, &format!("{token:?}")),
-        ] {
+        for name in plan::candidate_names(&listed.name, token) {
             let object = ObjectRef { name, ..listed.clone() };
             let live = objects::read(&self.client, &object, &kind).await?;
             let mut action = live.as_ref().map(|live| plan::handle_existing(hook, live, token));
