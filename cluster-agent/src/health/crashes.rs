@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crds::{PodState, RecentCrash};
+use crds::{LOG_HINT, PodState, RecentCrash};
 
 use super::evidence::FailedPod;
 use super::pods::{PodFacts, Restarts};
@@ -92,7 +92,7 @@ impl Crashes {
         }
         if let Some(gone) = self.containers.values().find(|old| old.is_suspect(now) && !all.contains_key(&old.seen.id))
         {
-            self.deleted = Some(crds::strip_log_hints(&gone.seen.description));
+            self.deleted = Some(gone.seen.description.clone());
         }
         self.containers = all;
         self.list_error = None;
@@ -149,7 +149,8 @@ impl Crashes {
         let Some(worst) = self.find_worst(now) else {
             return self.list_error.clone().map(|message| RecentCrash { count: 0, message });
         };
-        Some(RecentCrash { count: worst.crashes, message: truncate_message(&worst.seen.description) })
+        let message = format!("{}{LOG_HINT}{}", worst.seen.description, worst.seen.log_command);
+        Some(RecentCrash { count: worst.crashes, message: truncate_message(&message) })
     }
 
     /// Describes a container whose restarts may be by design, and would otherwise fail the member. If the member `is_stalled`,
@@ -157,8 +158,7 @@ impl Crashes {
     pub fn describe_inconclusive(&self, is_stalled: bool, now: i64) -> Option<String> {
         let mut suspects = self.containers.values().filter(|one| one.seen.is_inconclusive && one.is_suspect(now));
         let container = suspects.find(|one| is_stalled || (one.has_reached_limit() && !one.is_routine))?;
-        let description = crds::strip_log_hints(&container.seen.description);
-        Some(format!("no earlier pod shows whether these restarts are normal: {description}"))
+        Some(format!("no earlier pod shows whether these restarts are normal: {}", container.seen.description))
     }
 
     /// Refines what the pods show at this moment. A container that restarts gets as long to start as a new one.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{LOG_HINT, WorkloadBaseline};
+use crds::WorkloadBaseline;
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -153,6 +153,8 @@ pub(super) struct Restarts {
     /// Whether nothing shows if the container restarts by design.
     pub(super) is_inconclusive: bool,
     pub(super) description: String,
+    /// The command that prints the log of the termination, while the pod exists.
+    pub(super) log_command: String,
     pub(super) pod: Box<FailedPod>,
 }
 
@@ -257,8 +259,11 @@ impl Restarts {
             is_ready: container.ready,
             pod: FailedPod::new(pod, Some(name.as_str())),
             description: format!(
-                "pod '{pod_name}' has container '{name}' with restart count {}, last terminated with {exit_text}{LOG_HINT}kubectl logs -n {} {pod_name} -c {name} --previous",
-                container.restart_count,
+                "pod '{pod_name}' has container '{name}' with restart count {}, last terminated with {exit_text}",
+                container.restart_count
+            ),
+            log_command: format!(
+                "kubectl logs -n {} {pod_name} -c {name} --previous",
                 pod.namespace().unwrap_or_default()
             ),
         })
