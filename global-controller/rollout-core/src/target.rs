@@ -19,7 +19,7 @@ use crate::model::{
     ClusterContent, Inputs, MemberPhase, MemberRecord, RevisionPhase, RolloutState, Run, RunPhase, targets_of,
 };
 use crate::planning::handover::ceded_objects;
-use crate::planning::patience::{DELETION_PATIENCE, FIX_PATIENCE, is_fix_waiting};
+use crate::planning::patience::{DELETION_PATIENCE, FIX_PATIENCE, is_fix_waiting, rollback_deadline};
 use crate::planning::untested::untested_content;
 
 /// What a member should run.
@@ -359,12 +359,9 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Returns the time at which the rollback of a reachable member is overdue. It could not report while there was no leader.
+    /// Returns the time at which the rollback of a reachable member is overdue.
     pub fn rollback_deadline(&self) -> Option<Timestamp> {
-        let MemberPhase::RollingBack { since } = self.record?.phase else { return None };
-        let limit = self.state.run()?.rules.progress_deadline();
-        let limit = self.patience().map_or(limit, |patience| patience.min(limit));
-        self.inputs.is_reachable(self.name).then_some(since.max(self.inputs.leading_since) + limit)
+        rollback_deadline(self.name, self.record?, self.patience(), self.state, self.inputs)
     }
 
     /// Returns how long the member's rollback may make no progress, if something waits for it (rule 31).

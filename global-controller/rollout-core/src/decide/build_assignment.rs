@@ -444,13 +444,17 @@ fn previous_state_of(draft: &Draft<'_>, name: &MemberName) -> Option<PreviousSta
 
 /// Returns whether an update to the content with `hash` returns a member to an earlier state, and so runs no hooks
 /// (rule 64).
-fn is_return(draft: &Draft<'_>, run: &Run, name: &MemberName, hash: &str) -> bool {
+fn skips_hooks(draft: &Draft<'_>, run: &Run, name: &MemberName, hash: &str) -> bool {
+    // If v3 changes only an override of other members, this member gets the content that it had with v2.
+    is_returning(draft, run, name) || accepted_hashes(draft, name).last().is_some_and(|last| last == hash)
+}
+
+/// Returns whether a member gets `run` as a fallback, or has had its content before.
+fn is_returning(draft: &Draft<'_>, run: &Run, name: &MemberName) -> bool {
     let Draft { state, inputs, .. } = draft;
     let is_earlier = run.is_accepted() || run.number < state.header.runs_started;
     let is_fallback = is_earlier && rejected_revision(name, state, inputs).is_some();
-    let has_run_content = state.members.get(name).is_some_and(|record| inputs.has_run_content(run, name, record));
-    // If v3 changes only an override of other members, this member gets the content that it had with v2.
-    is_fallback || has_run_content || accepted_hashes(draft, name).last().is_some_and(|last| last == hash)
+    is_fallback || state.members.get(name).is_some_and(|record| inputs.has_run_content(run, name, record))
 }
 
 /// Returns [`RolloutAssignmentSpec::rejected_builds`].
@@ -469,13 +473,6 @@ fn choose_rejected_builds(
     }
 }
 
-/// Returns whether a member gets the accepted `run` as a fallback, or has had its content before.
-fn is_returning(draft: &Draft<'_>, run: &Run, name: &MemberName) -> bool {
-    let Draft { state, inputs, .. } = draft;
-    let has_run_content = state.members.get(name).is_some_and(|record| inputs.has_run_content(run, name, record));
-    has_run_content || rejected_revision(name, state, inputs).is_some()
-}
-
 /// Builds an assignment with the content that `run` has for a member. The caller adds its policy and pod limit.
 fn build_spec(
     draft: &Draft<'_>,
@@ -489,7 +486,7 @@ fn build_spec(
         MemberContent::Workload(workload) => (Some(workload), None),
         MemberContent::Manifests(assigned) => {
             let health_check_exprs = run.payload.health_check_exprs.clone();
-            let skip_hooks = assigned.fields.is_none() && is_return(draft, run, member, &assigned.hash);
+            let skip_hooks = assigned.fields.is_none() && skips_hooks(draft, run, member, &assigned.hash);
             let record = draft.state.members.get(member);
             let gate = run.gate_of(draft.inputs.stage_of(run, member, record));
             let metrics = gate.iter().flat_map(|gate| &gate.metrics);

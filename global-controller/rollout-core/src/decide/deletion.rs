@@ -7,7 +7,7 @@ use super::draft::Draft;
 use super::{build_assignment, claims, inherit, reject, rejections, release};
 use crate::common::{MemberName, Timestamp, format};
 use crate::model::{Cause, Command, EventKind, Inputs, MemberPhase, MemberRecord, RolloutState};
-use crate::planning::patience::FIX_PATIENCE;
+use crate::planning::patience::{FIX_PATIENCE, rollback_deadline};
 
 /// Records that the rollout is being deleted, and rejects the runs that nothing would judge anymore.
 pub(super) fn begin_deletion(draft: &mut Draft<'_>) {
@@ -112,17 +112,14 @@ fn must_roll_back_first(draft: &Draft<'_>, name: &MemberName) -> bool {
     let is_pending = state.members.get(name).is_some_and(|record| record.phase.has_pending_rollback());
     let is_rollback = |assignment: &RolloutAssignmentSpec| assignment.intent == Intent::Rollback;
     let is_assigned = inputs.has_agent(name) && inputs.assignments.get(name).is_some_and(is_rollback);
-    is_pending && is_assigned && rollback_deadline(name, state, inputs).is_none_or(|deadline| deadline > inputs.now)
+    is_pending && is_assigned && withdrawal_deadline(name, state, inputs).is_none_or(|deadline| deadline > inputs.now)
 }
 
-/// Returns when a reachable member's rollback is given up. An unreachable one gets its full deadline when it reconnects.
-fn rollback_deadline(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> Option<Timestamp> {
-    let MemberPhase::RollingBack { since } = state.members.get(name)?.phase else { return None };
-    let limit = state.run()?.rules.progress_deadline();
+/// Returns when a deleted rollout gives up the rollback of a member, and withdraws its assignment.
+fn withdrawal_deadline(name: &MemberName, state: &RolloutState, inputs: &Inputs) -> Option<Timestamp> {
     // The claims of this rollout keep the one that replaces it from starting, which may have the fix (rule 31).
-    let limit = if inputs.hub.replaced { limit.min(FIX_PATIENCE) } else { limit };
-    // A new leader grants the full deadline again, because the member may have had no leader to report to.
-    inputs.is_reachable(name).then_some(since.max(inputs.leading_since) + limit)
+    let patience = inputs.hub.replaced.then_some(FIX_PATIENCE);
+    rollback_deadline(name, state.members.get(name)?, patience, state, inputs)
 }
 
 /// Returns the next time at which a deleted rollout gives up a rollback.
@@ -130,7 +127,7 @@ pub(super) fn next_deadline(state: &RolloutState, inputs: &Inputs) -> Option<Tim
     if !state.header.deleting {
         return None;
     }
-    let deadlines = state.members.keys().filter_map(|name| rollback_deadline(name, state, inputs));
+    let deadlines = state.members.keys().filter_map(|name| withdrawal_deadline(name, state, inputs));
     deadlines.filter(|deadline| *deadline > inputs.now).min()
 }
 

@@ -24,7 +24,7 @@ pub(super) enum Regression {
     /// The member is being updated to the accepted revision, and has pulled a build of this rejected one.
     Pulled(Revision),
     /// The member cannot roll back from this revision, because it was restored to a time before its previous state.
-    Rewound(Revision),
+    CannotRollBack(Revision),
     /// The member has lost the accepted revision, and its assignment will not bring that back.
     Lost,
 }
@@ -39,23 +39,23 @@ pub(super) fn find_regression(
     let (assignment, report) = inputs.report(name)?;
     let is_rollback = assignment.intent == Intent::Rollback && record.phase.is_rollback_assigned();
     let find_returned = || find_returned(name, record, report.workload.as_ref()?, state, inputs);
-    let is_news = |revision| is_unwanted(revision, state) && rejected_revision(name, state, inputs).is_none();
     match (record.phase, report.outcome) {
         // For an inherited state, this outcome means that someone has changed the workload (rule 51).
         (_, ReportOutcome::PreviousChanged) if is_rollback && assignment.inherited.is_none() => {
-            Some(Regression::Rewound(assignment.revision.clone()))
+            Some(Regression::CannotRollBack(assignment.revision.clone()))
         }
         (MemberPhase::RolledBack { .. }, _) => {
             let drifted = if report.is_drifted() { find_returned() } else { None };
             let has_rejected_build = is_rollback && !report.workload.as_ref()?.builds.is_empty();
             // A member that never had the accepted revision gets it next.
             let is_final = state.accepted_revision().is_none_or(|one| record.content.revision() == Some(one));
-            let is_pulled = has_rejected_build && is_final && is_news(&assignment.revision);
+            let is_pulled =
+                has_rejected_build && is_final && is_unrecorded_rejection(&assignment.revision, name, state, inputs);
             drifted.or_else(|| is_pulled.then(|| assignment.revision.clone())).map(Regression::Returned)
         }
         (MemberPhase::Applying { .. }, _) if assignment.accepted && assignment.intent == Intent::Apply => {
             let revision = state.header.pulled_builds.revision_of(report.workload.as_ref()?.builds.first()?)?;
-            is_news(revision).then(|| Regression::Pulled(revision.clone()))
+            is_unrecorded_rejection(revision, name, state, inputs).then(|| Regression::Pulled(revision.clone()))
         }
         // What a deleted rollout has left has not returned, and its inherited state undoes it (rule 51).
         (MemberPhase::Observing, ReportOutcome::Observed) if record.inherited().is_none() => {
@@ -125,6 +125,11 @@ fn find_returned(
     (!is_known && rejected_revision(name, state, inputs).is_none()).then(|| revision.clone())
 }
 
+/// Returns whether a revision is unwanted, and the member's record has no rejected revision yet.
+fn is_unrecorded_rejection(revision: &Revision, name: &MemberName, state: &RolloutState, inputs: &Inputs) -> bool {
+    is_unwanted(revision, state) && rejected_revision(name, state, inputs).is_none()
+}
+
 /// Returns whether a revision is rejected, or was superseded without a verdict and has since been removed from all members.
 fn is_unwanted(revision: &Revision, state: &RolloutState) -> bool {
     // The history outlasts the runs.
@@ -154,6 +159,7 @@ fn find_images(
 
 /// Corrects the record of a member that is reserved in the draft.
 pub(super) fn record_regression(draft: &mut Draft<'_>, name: &MemberName, regression: Regression) {
+    emit_regression_event(draft, name, &regression);
     match regression {
         Regression::Lost => observe_again(draft, name),
         Regression::Returned(revision) => {
@@ -170,35 +176,48 @@ pub(super) fn record_regression(draft: &mut Draft<'_>, name: &MemberName, regres
                 point.updated = UpdateStatus::Yes;
                 point.containers.extend(containers);
             }
-            let message = format!(
-                "Rejected revision {} runs on cluster {name} again, for example after a restore from a backup, or because a tag has moved. It is being replaced.",
-                revision.short()
-            );
-            draft.emit_event(EventKind::Warning, "RejectedRevisionReturned", &message);
             reopen_rollback(draft, name, &revision, None);
         }
         Regression::Pulled(revision) => {
-            let message = format!(
-                "Cluster {name} has pulled a build of rejected revision {}, because a tag of the accepted revision has moved.",
-                revision.short()
-            );
-            draft.emit_event(EventKind::Warning, "RejectedRevisionReturned", &message);
             let accepted = draft.inputs.assignments.get(name).map(|assignment| assignment.revision.clone());
             reopen_rollback(draft, name, &revision, accepted);
         }
-        Regression::Rewound(revision) => {
+        Regression::CannotRollBack(revision) => {
             if let Some(record) = draft.record_mut(name) {
                 record.forget_previous();
                 record.phase = MemberPhase::Planned;
             }
-            let message = format!(
-                "Cluster {name} cannot roll back from revision {}, because it is older than its previous state, for example after a restore from a backup. It needs the accepted revision or a fix.",
-                revision.short()
-            );
-            draft.emit_event(EventKind::Warning, "PreviousChanged", &message);
             reopen_rollback(draft, name, &revision, None);
         }
     }
+}
+
+fn emit_regression_event(draft: &mut Draft<'_>, name: &MemberName, regression: &Regression) {
+    let (reason, message) = match regression {
+        Regression::Lost => return,
+        Regression::Returned(revision) => (
+            "RejectedRevisionReturned",
+            format!(
+                "Rejected revision {} runs on cluster {name} again, for example after a restore from a backup, or because a tag has moved. It is being replaced.",
+                revision.short()
+            ),
+        ),
+        Regression::Pulled(revision) => (
+            "RejectedRevisionReturned",
+            format!(
+                "Cluster {name} has pulled a build of rejected revision {}, because a tag of the accepted revision has moved.",
+                revision.short()
+            ),
+        ),
+        Regression::CannotRollBack(revision) => (
+            "PreviousChanged",
+            format!(
+                "Cluster {name} cannot roll back from revision {}, because it is older than its previous state, for example after a restore from a backup. It needs the accepted revision or a fix.",
+                revision.short()
+            ),
+        ),
+    };
+    draft.emit_event(EventKind::Warning, reason, &message);
 }
 
 /// Records that a member may have a revision again, which keeps the rollback of that revision from being complete.
