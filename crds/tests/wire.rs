@@ -83,15 +83,18 @@ fn member_query_wire_format_is_stable() {
     let response_json = r#"{"member":"m1","id":"c1-1-0","results":[{"kind":"values","is":["0.5","NaN"]},{"kind":"failed","is":"timed out"}]}"#;
     let response: MemberQueryResponse = serde_json::from_str(response_json).unwrap();
     assert_eq!(serde_json::to_string(&response).unwrap(), response_json);
-    // An agent that predates `hasPrometheus` does not send it.
-    let info = r#"{"agentVersion":"0.1.0","kubernetesVersion":"v1.37.2","nodes":1,"readyNodes":1}"#;
-    let info: AgentInfo = serde_json::from_str(info).unwrap();
-    assert_eq!(info.has_prometheus, None);
+}
+
+#[test]
+fn agent_info_wire_format_is_stable() {
+    let text = r#"{"agentVersion":"0.1.0","kubernetesVersion":"v1.37.2","nodes":1,"readyNodes":1,"apiLevel":1,"hasPrometheus":false}"#;
+    let info: AgentInfo = serde_json::from_str(text).unwrap();
+    assert_eq!(serde_json::to_string(&info).unwrap(), text);
 }
 
 #[test]
 fn report_with_only_a_fence_defaults_to_accepted() {
-    let text = r#"{"reports":[{"member":"m1","rollout":"checkout","rolloutUid":"u1","status":{"fence":{"epoch":1,"generation":7}}}]}"#;
+    let text = r#"{"reports":[{"member":"m1","rollout":"checkout","rolloutUid":"u1","run":1,"status":{"fence":{"epoch":1,"generation":7}}}]}"#;
     let Reports { reports } = serde_json::from_str(text).unwrap();
     let [Report { status, .. }] = <[Report; 1]>::try_from(reports).unwrap();
     let fence = Fence { epoch: 1, generation: 7 };

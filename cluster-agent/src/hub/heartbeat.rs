@@ -65,7 +65,6 @@ pub async fn register(
             }
             match collected {
                 Ok(info) => {
-                    let has_prometheus = Some(has_prometheus);
                     latest_info = Some(AgentInfo { has_prometheus, ..info });
                     next_refresh = Instant::now() + REFRESH_INTERVAL;
                 }
@@ -119,7 +118,7 @@ async fn collect_agent_info(kube_client: &Client, rules: &ManifestRules) -> Resu
         nodes: i32::try_from(nodes).unwrap_or(i32::MAX),
         ready_nodes: i32::try_from(ready).unwrap_or(i32::MAX),
         api_level: crds::AGENT_API_LEVEL,
-        has_prometheus: None,
+        has_prometheus: false,
         certificate: None,
         privileged_namespaces: find_privileged_namespaces(kube_client, rules).await,
     })

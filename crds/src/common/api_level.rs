@@ -1,6 +1,6 @@
 //! The API levels that the controller and agents use to detect version skew.
 
-/// The API level of the first release. An agent that has not reported a level is assumed to have this one.
+/// The API level of the first release. An agent that has not registered yet is assumed to have this one.
 pub const FIRST_API_LEVEL: i32 = 1;
 
 /// The API level that added handovers between rollouts, and empty payloads.

@@ -5,9 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    FIRST_API_LEVEL, Fence, MemberQuery, OnBehalfOf, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus,
-};
+use crate::{Fence, MemberQuery, OnBehalfOf, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 /// An agent's report on one rollout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,8 +17,7 @@ pub struct Report {
     pub rollout: String,
     /// The rollout's metadata.uid on the hub.
     pub rollout_uid: String,
-    /// The run number of the assignment, or 0 if the agent does not report it.
-    #[serde(default)]
+    /// The run number of the assignment.
     pub run: i64,
     /// The member that the object represents, if the object is on the hub. Copied from the assignment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -67,10 +64,6 @@ pub struct Upload {
     pub complete: bool,
 }
 
-fn default_api_level() -> i32 {
-    FIRST_API_LEVEL
-}
-
 /// Information about an agent and its member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -83,13 +76,10 @@ pub struct AgentInfo {
     pub nodes: i32,
     /// The number of ready nodes.
     pub ready_nodes: i32,
-    /// The [`AGENT_API_LEVEL`] of the agent's release. Defaults to 1.
-    #[serde(default = "default_api_level")]
+    /// The [`crate::AGENT_API_LEVEL`] of the agent's release.
     pub api_level: i32,
-    /// Whether the agent has a local Prometheus to query (`--prometheus-url`). Unset for agents that predate this
-    /// field.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub has_prometheus: Option<bool>,
+    /// Whether the agent has a local Prometheus to query (`--prometheus-url`).
+    pub has_prometheus: bool,
     /// The agent's client certificate. Unset for a remote agent, whose certificate belongs to no member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<crate::CertificateValidity>,

@@ -119,7 +119,7 @@ impl AgentQueries<'_> {
 
 /// Returns the query to send, or why the agent cannot run it. An agent that cannot parse a query drops its stream.
 fn to_agent_query(query: &Query, agent: Option<&AgentInfo>) -> Result<ProviderQuery, &'static str> {
-    match (&query.check, agent.and_then(|agent| agent.has_prometheus)) {
+    match (&query.check, agent.map(|agent| agent.has_prometheus)) {
         (Some(check), _) => Ok(ProviderQuery::Check(check.clone())),
         (None, Some(true)) => Ok(match &query.count {
             Some(count) => ProviderQuery::Requests { by_outcome: count.by_outcome.clone() },

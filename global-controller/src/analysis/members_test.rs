@@ -9,10 +9,11 @@ use crate::testing::environment::member_names;
 use crate::testing::gate::{due_measurements, metric, replica_with_analysis, replica_with_open_gate};
 use crate::testing::replica::TestReplica;
 
-/// Returns a gate with metrics "a" and "b" over two members with the given `hasPrometheus` values.
+/// Returns a gate with metrics "a" and "b" over two members with the given `hasPrometheus` values, if they have registered.
 async fn replica_with_agents(flags: [Option<bool>; 2]) -> TestReplica {
     let replica = replica_with_open_gate(2, &[metric("a", "1m"), metric("b", "1m")], None).await;
     for (name, has_prometheus) in member_names(2).iter().zip(flags) {
+        let Some(has_prometheus) = has_prometheus else { continue };
         let info = AgentInfo { has_prometheus, ..AgentInfo::default() };
         replica.write(vec![put(keys::info(name), &info).unwrap()]).await;
     }
@@ -85,7 +86,7 @@ async fn each_member_gets_one_query_and_its_own_results() {
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_gets_one_query_for_good_and_total() {
     let replica = replica_with_analysis(1, serde_json::json!({}), None).await;
-    let info = AgentInfo { has_prometheus: Some(true), ..AgentInfo::default() };
+    let info = AgentInfo { has_prometheus: true, ..AgentInfo::default() };
     replica.write(vec![put(keys::info("m000"), &info).unwrap()]).await;
     let due = due_measurements(&replica).requests;
     let responding = async {

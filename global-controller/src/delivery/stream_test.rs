@@ -87,7 +87,7 @@ async fn stream_waits_while_the_mirror_reloads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rule_49_unsupported_assignments_are_not_sent() {
     let info = json!({"agentVersion": "0.1.0", "kubernetesVersion": "v1.30.0", "nodes": 1, "readyNodes": 1,
-                      "apiLevel": 0});
+                      "apiLevel": 0, "hasPrometheus": false});
     let records = vec![put(keys::info("m1"), &info).unwrap(), assignment("images", EPOCH, &json!({}))];
     let replica = replica_with(records).await;
     let mut lines = open(&replica, "m1").await;
@@ -99,8 +99,8 @@ async fn rule_49_unsupported_assignments_are_not_sent() {
 async fn report(replica: &TestReplica, member: &str, on_behalf_of: &Value) -> (u16, bool) {
     let status =
         json!({"fence": {"epoch": EPOCH, "generation": 1}, "sequence": 1, "outcome": "Healthy", "message": ""});
-    let report =
-        json!({"member": member, "rollout": "a", "rolloutUid": "a", "onBehalfOf": on_behalf_of, "status": status});
+    let report = json!({"member": member, "rollout": "a", "rolloutUid": "a", "run": 1,
+               "onBehalfOf": on_behalf_of, "status": status});
     let status = replica.post_as(member, "/v1/reports", &json!({"reports": [report]})).await;
     replica.catch_up().await;
     (status, replica.caches.mirror.read().report("m1", "a").is_some())

@@ -211,7 +211,7 @@ impl FakeAgent {
             nodes: 1,
             ready_nodes: 1,
             api_level: AGENT_API_LEVEL,
-            has_prometheus: Some(false),
+            has_prometheus: false,
             certificate: None,
             privileged_namespaces: Vec::new(),
         };

@@ -11,7 +11,7 @@ fn consistent_store() -> Vec<(&'static str, Value)> {
         "workload": {"kind": "Deployment", "namespace": "shop", "name": "checkout", "images": {"app": "app:2"}},
     });
     let report = json!({
-        "member": "m", "rollout": "r", "rolloutUid": "u", "status": {"fence": {"epoch": 5, "generation": 17}},
+        "member": "m", "rollout": "r", "rolloutUid": "u", "run": 1, "status": {"fence": {"epoch": 5, "generation": 17}},
     });
     let decision = json!({
         "number": 1, "at": 1, "by": "c", "term": 1, "rollout": "r", "run": 1, "commands": [], "events": [],

@@ -39,7 +39,8 @@ fn heartbeat(member: &str, age_millis: u64) -> TestRequest {
 }
 
 fn registration(member: &str, nodes: i32) -> Value {
-    let info = json!({"agentVersion": "1", "kubernetesVersion": "v1.34", "nodes": nodes, "readyNodes": 0});
+    let info = json!({"agentVersion": "1", "kubernetesVersion": "v1.34", "nodes": nodes, "readyNodes": 0,
+                      "apiLevel": 1, "hasPrometheus": false});
     json!({"member": member, "info": info})
 }
 
@@ -109,7 +110,7 @@ async fn certificate_from_an_earlier_enrollment_is_rejected() {
 async fn no_peer_can_act_for_another_member_on_any_route() {
     let replica = TestReplica::with_records(Vec::new()).await;
     replica.caches.hub.update(|hub| hub.add_member("m10"));
-    let report = json!({"member": "m10", "rollout": "r", "rolloutUid": "u", "status": {}});
+    let report = json!({"member": "m10", "rollout": "r", "rolloutUid": "u", "run": 1, "status": {}});
     let upload =
         json!({"member": "m10", "highestFence": {"epoch": 1, "generation": 1}, "assignments": [], "complete": true});
     for (role, name) in [(Role::Member, "m1"), (Role::RemoteAgent, "m10"), (Role::Replica, "m10")] {
