@@ -30,6 +30,21 @@ const COMPATIBLE_RULES: [&str; 3] = [
     "!has(oldSelf.artifact) || has(self.artifact) || has(self.manifests)",
     "!has(self.spec.workload) || !has(oldSelf.status) || !has(oldSelf.status.retiredScopes)",
 ];
+/// The parts of patterns and rules that accept durations in days. They do not affect a value without `d`.
+const DAY_CLAUSES: [&str; 6] = [
+    "|^1d$",
+    "|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$",
+    "self == '1d' || ",
+    "self.charAt(2) == 'd' ? self <= '30d' : self.charAt(1) == 'd' || ",
+    "self.minReadySeconds == '1d' ? 86400 : ",
+    "self.progressDeadlineSeconds == '1d' ? 86400 : ",
+];
+
+/// Returns whether a keyword or a rule is unchanged, or only accepts days in addition.
+fn is_equivalent(old: &Value, new: &Value) -> bool {
+    let remove_days = |text: &str| DAY_CLAUSES.iter().fold(text.to_owned(), |text, clause| text.replace(clause, ""));
+    old == new || new.as_str().is_some_and(|text| *old == remove_days(text))
+}
 
 /// Returns the directories with the CRDs of a release or of a stored format.
 fn list_earlier_crds() -> Vec<PathBuf> {
@@ -62,7 +77,9 @@ fn find_breaking_changes(path: &str, old: &Value, new: &Value, breaking_changes:
             report(format!("{bound} changed from {} to {}", old[bound], new[bound]));
         }
     }
-    for fixed in FIXED_KEYWORDS.iter().filter(|fixed| !new[**fixed].is_null() && new[**fixed] != old[**fixed]) {
+    for fixed in
+        FIXED_KEYWORDS.iter().filter(|fixed| !new[**fixed].is_null() && !is_equivalent(&old[**fixed], &new[**fixed]))
+    {
         report(format!("{fixed} changed from {} to {}", old[fixed], new[fixed]));
     }
     if new["default"] != old["default"] {
@@ -84,8 +101,10 @@ fn find_breaking_changes(path: &str, old: &Value, new: &Value, breaking_changes:
     let rule = |validation: &Value| validation["rule"].clone();
     let mut rules: Vec<Value> = list(old, "x-kubernetes-validations").iter().map(rule).collect();
     rules.extend(COMPATIBLE_RULES.map(Value::from));
-    for added in list(new, "x-kubernetes-validations").iter().map(rule).filter(|rule| !rules.contains(rule)) {
-        report(format!("new validation rule may reject stored objects: {added}"));
+    for current in list(new, "x-kubernetes-validations").iter().map(rule) {
+        if !rules.iter().any(|earlier| is_equivalent(earlier, &current)) {
+            report(format!("new validation rule may reject stored objects: {current}"));
+        }
     }
     for (name, child) in old["properties"].as_object().into_iter().flatten() {
         match &new["properties"][name] {

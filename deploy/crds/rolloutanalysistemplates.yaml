@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+feae7377
+    rollout.example.com/release: 0.1.0+ad78d11f
   name: rolloutanalysistemplates.rollout.example.com
 spec:
   group: rollout.example.com
@@ -90,11 +90,11 @@ spec:
                         maximum: 86400.0
                         minimum: 30.0
                         nullable: true
-                        pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|[{][{] *args[.]
+                        pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^1d$|[{][{] *args[.]
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: must be 30s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                          rule: type(self) in [int] || self.startsWith('{{') || (duration(self) >= duration('30s') && duration(self) <= duration('86400s'))
+                          rule: type(self) in [int] || self.startsWith('{{') || (self == '1d' || duration(self) >= duration('30s') && duration(self) <= duration('86400s'))
                     type: object
                 required:
                 - match
@@ -144,15 +144,15 @@ spec:
                 description: |-
                   The warm-up time after a cluster becomes healthy, as seconds or a string such as 90s or 15m. Nothing is measured
                   during it, and `{{window}}` starts at its end. A Job starts at its end, and the first measurement of any other
-                  metric follows one interval later. A shorter pause waits for that measurement. At most 720h. Defaults to 0.
+                  metric follows one interval later. A shorter pause waits for that measurement. At most 30d. Defaults to 0.
                 maximum: 2592000.0
                 minimum: 0.0
                 nullable: true
-                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|[{][{] *args[.]
+                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$|[{][{] *args[.]
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
-                - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                  rule: type(self) in [int] || self.startsWith('{{') || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                - message: must be 0s to 30d, as a number of seconds or a string such as 90s, 1h30m or 7d
+                  rule: 'type(self) in [int] || self.startsWith(''{{'') || (self.charAt(2) == ''d'' ? self <= ''30d'' : self.charAt(1) == ''d'' || duration(self) >= duration(''0s'') && duration(self) <= duration(''2592000s''))'
               interval:
                 description: |-
                   The time between measurements of a metric, as seconds or a string such as 90s or 15m. A final measurement is
@@ -168,16 +168,16 @@ spec:
               maxPause:
                 description: |-
                   How long the run may keep measuring with insufficient data before it is reported as on hold, from the start of
-                  the pause, as seconds or a string such as 90s, 15m or 24h. At most 720h. Defaults to 0, so the run is on hold as
+                  the pause, as seconds or a string such as 90s, 15m or 7d. At most 30d. Defaults to 0, so the run is on hold as
                   soon as the pause ends. A longer time also delays the hold for a cluster whose requests have stopped.
                 maximum: 2592000.0
                 minimum: 0.0
                 nullable: true
-                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|[{][{] *args[.]
+                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$|[{][{] *args[.]
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
-                - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                  rule: type(self) in [int] || self.startsWith('{{') || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                - message: must be 0s to 30d, as a number of seconds or a string such as 90s, 1h30m or 7d
+                  rule: 'type(self) in [int] || self.startsWith(''{{'') || (self.charAt(2) == ''d'' ? self <= ''30d'' : self.charAt(1) == ''d'' || duration(self) >= duration(''0s'') && duration(self) <= duration(''2592000s''))'
               metrics:
                 description: Additional metrics, each with its own provider. All of them must pass. At most 16.
                 items:
@@ -203,15 +203,15 @@ spec:
                       nullable: true
                       type: integer
                     initialDelay:
-                      description: The warm-up time for this metric. At most 720h. Defaults to the initialDelay of the analysis.
+                      description: The warm-up time for this metric. At most 30d. Defaults to the initialDelay of the analysis.
                       maximum: 2592000.0
                       minimum: 0.0
                       nullable: true
-                      pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|[{][{] *args[.]
+                      pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$|[{][{] *args[.]
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
-                      - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                        rule: type(self) in [int] || self.startsWith('{{') || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                      - message: must be 0s to 30d, as a number of seconds or a string such as 90s, 1h30m or 7d
+                        rule: 'type(self) in [int] || self.startsWith(''{{'') || (self.charAt(2) == ''d'' ? self <= ''30d'' : self.charAt(1) == ''d'' || duration(self) >= duration(''0s'') && duration(self) <= duration(''2592000s''))'
                     interval:
                       description: The time between measurements of this metric. 5s to 1h. Defaults to the interval of the analysis.
                       maximum: 3600.0

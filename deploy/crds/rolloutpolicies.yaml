@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+5d19dd8c
+    rollout.example.com/release: 0.1.0+7dc41e35
   name: rolloutpolicies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -124,16 +124,16 @@ spec:
                       type: string
                     duration:
                       description: |-
-                        The length of a recurring window, as seconds or a string such as 90m or 7h. 1s to 720h. This is elapsed time,
+                        The length of a recurring window, as seconds or a string such as 90m or 7h. 1s to 30d. This is elapsed time,
                         also across a daylight saving change.
                       maximum: 2592000.0
                       minimum: 1.0
                       nullable: true
-                      pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                      pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
-                      - message: must be 1s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                        rule: type(self) in [int] || (duration(self) >= duration('1s') && duration(self) <= duration('2592000s'))
+                      - message: must be 1s to 30d, as a number of seconds or a string such as 90s, 1h30m or 7d
+                        rule: 'type(self) in [int] || (self.charAt(2) == ''d'' ? self <= ''30d'' : self.charAt(1) == ''d'' || duration(self) >= duration(''1s'') && duration(self) <= duration(''2592000s''))'
                     end:
                       description: The end of a single window, in RFC 3339 format. By default, the window never ends.
                       format: date-time

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+4332cd89
+    rollout.example.com/release: 0.1.0+721efdf1
   name: rolloutstrategies.rollout.example.com
 spec:
   group: rollout.example.com
@@ -40,17 +40,17 @@ spec:
                   soak:
                     description: |-
                       The time that all clusters must stay healthy before the rollout has Succeeded, as seconds or a string such as
-                      90s, 15m or 24h. The soak ends the final step, after any pause and approval of that step. At most 720h. Defaults to
+                      90s, 15m or 7d. The soak ends the final step, after any pause and approval of that step. At most 30d. Defaults to
                       the longest pause in steps. If that or this field is 0 and the last clusters would not be measured, the rollout soaks for 60s,
                       or for its longest pause if that is shorter.
                     maximum: 2592000.0
                     minimum: 0.0
                     nullable: true
-                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                    pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                      rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                    - message: must be 0s to 30d, as a number of seconds or a string such as 90s, 1h30m or 7d
+                      rule: 'type(self) in [int] || (self.charAt(2) == ''d'' ? self <= ''30d'' : self.charAt(1) == ''d'' || duration(self) >= duration(''0s'') && duration(self) <= duration(''2592000s''))'
                   steps:
                     description: |-
                       The steps, in order. If the last one sets pods, or a setWeight below 100, an implicit final step to 100% follows.
@@ -66,12 +66,12 @@ spec:
                           type: string
                         pause:
                           description: |-
-                            The time to wait after all clusters in the step are healthy, as seconds or a string such as 90s, 15m or 24h. At
-                            most 720h. Defaults to 0, so the run continues as soon as they are healthy.
+                            The time to wait after all clusters in the step are healthy, as seconds or a string such as 90s, 15m or 7d. At
+                            most 30d. Defaults to 0, so the run continues as soon as they are healthy.
                           maximum: 2592000.0
                           minimum: 0.0
                           nullable: true
-                          pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                          pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$
                           properties:
                             duration:
                               description: Not supported. Unlike in Argo Rollouts, pause is the duration itself.
@@ -81,8 +81,8 @@ spec:
                               x-kubernetes-int-or-string: true
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
-                          - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                            rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                          - message: must be 0s to 30d, as a number of seconds or a string such as 90s, 1h30m or 7d
+                            rule: 'type(self) in [int] || (self.charAt(2) == ''d'' ? self <= ''30d'' : self.charAt(1) == ''d'' || duration(self) >= duration(''0s'') && duration(self) <= duration(''2592000s''))'
                         pods:
                           description: |-
                             The number of pods that the step updates in each Deployment and StatefulSet of its clusters, or their percentage of
@@ -160,11 +160,11 @@ spec:
                 maximum: 86400.0
                 minimum: 0.0
                 nullable: true
-                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^1d$
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
                 - message: must be 0s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                  rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('86400s'))
+                  rule: type(self) in [int] || (self == '1d' || duration(self) >= duration('0s') && duration(self) <= duration('86400s'))
               onNewRevision:
                 default: Supersede
                 description: |-
@@ -235,11 +235,11 @@ spec:
                 maximum: 86400.0
                 minimum: 1.0
                 nullable: true
-                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^1d$
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
                 - message: must be 1s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                  rule: type(self) in [int] || (duration(self) >= duration('1s') && duration(self) <= duration('86400s'))
+                  rule: type(self) in [int] || (self == '1d' || duration(self) >= duration('1s') && duration(self) <= duration('86400s'))
               stages:
                 description: |-
                   The groups of clusters to update, in order, such as staging and then production. A cluster belongs to the first
@@ -312,11 +312,11 @@ spec:
                                   maximum: 86400.0
                                   minimum: 30.0
                                   nullable: true
-                                  pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                                  pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^1d$
                                   x-kubernetes-int-or-string: true
                                   x-kubernetes-validations:
                                   - message: must be 30s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                                    rule: type(self) in [int] || (duration(self) >= duration('30s') && duration(self) <= duration('86400s'))
+                                    rule: type(self) in [int] || (self == '1d' || duration(self) >= duration('30s') && duration(self) <= duration('86400s'))
                               type: object
                           required:
                           - match
@@ -379,15 +379,15 @@ spec:
                           description: |-
                             The warm-up time after a cluster becomes healthy, as seconds or a string such as 90s or 15m. Nothing is measured
                             during it, and `{{window}}` starts at its end. A Job starts at its end, and the first measurement of any other
-                            metric follows one interval later. A shorter pause waits for that measurement. At most 720h. Defaults to 0.
+                            metric follows one interval later. A shorter pause waits for that measurement. At most 30d. Defaults to 0.
                           maximum: 2592000.0
                           minimum: 0.0
                           nullable: true
-                          pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                          pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
-                          - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                            rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                          - message: must be 0s to 30d, as a number of seconds or a string such as 90s, 1h30m or 7d
+                            rule: 'type(self) in [int] || (self.charAt(2) == ''d'' ? self <= ''30d'' : self.charAt(1) == ''d'' || duration(self) >= duration(''0s'') && duration(self) <= duration(''2592000s''))'
                         interval:
                           description: |-
                             The time between measurements of a metric, as seconds or a string such as 90s or 15m. A final measurement is
@@ -403,16 +403,16 @@ spec:
                         maxPause:
                           description: |-
                             How long the run may keep measuring with insufficient data before it is reported as on hold, from the start of
-                            the pause, as seconds or a string such as 90s, 15m or 24h. At most 720h. Defaults to 0, so the run is on hold as
+                            the pause, as seconds or a string such as 90s, 15m or 7d. At most 30d. Defaults to 0, so the run is on hold as
                             soon as the pause ends. A longer time also delays the hold for a cluster whose requests have stopped.
                           maximum: 2592000.0
                           minimum: 0.0
                           nullable: true
-                          pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                          pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
-                          - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                            rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                          - message: must be 0s to 30d, as a number of seconds or a string such as 90s, 1h30m or 7d
+                            rule: 'type(self) in [int] || (self.charAt(2) == ''d'' ? self <= ''30d'' : self.charAt(1) == ''d'' || duration(self) >= duration(''0s'') && duration(self) <= duration(''2592000s''))'
                         metrics:
                           description: Additional metrics, each with its own provider. All of them must pass. At most 16.
                           items:
@@ -438,15 +438,15 @@ spec:
                                 nullable: true
                                 type: integer
                               initialDelay:
-                                description: The warm-up time for this metric. At most 720h. Defaults to the initialDelay of the analysis.
+                                description: The warm-up time for this metric. At most 30d. Defaults to the initialDelay of the analysis.
                                 maximum: 2592000.0
                                 minimum: 0.0
                                 nullable: true
-                                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$
                                 x-kubernetes-int-or-string: true
                                 x-kubernetes-validations:
-                                - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                                  rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                                - message: must be 0s to 30d, as a number of seconds or a string such as 90s, 1h30m or 7d
+                                  rule: 'type(self) in [int] || (self.charAt(2) == ''d'' ? self <= ''30d'' : self.charAt(1) == ''d'' || duration(self) >= duration(''0s'') && duration(self) <= duration(''2592000s''))'
                               interval:
                                 description: The time between measurements of this metric. 5s to 1h. Defaults to the interval of the analysis.
                                 maximum: 3600.0
@@ -961,16 +961,16 @@ spec:
                     soak:
                       description: |-
                         The time that all clusters of the stage must stay healthy before the next stage starts, as seconds or a string
-                        such as 90s, 15m or 24h. At most 720h. Defaults to the longest pause in the stage's steps. If that or this
+                        such as 90s, 15m or 7d. At most 30d. Defaults to the longest pause in the stage's steps. If that or this
                         field is 0 and the last clusters would not be measured, the stage soaks for 60s, or for its longest pause if that is shorter.
                       maximum: 2592000.0
                       minimum: 0.0
                       nullable: true
-                      pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                      pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
-                      - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                        rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                      - message: must be 0s to 30d, as a number of seconds or a string such as 90s, 1h30m or 7d
+                        rule: 'type(self) in [int] || (self.charAt(2) == ''d'' ? self <= ''30d'' : self.charAt(1) == ''d'' || duration(self) >= duration(''0s'') && duration(self) <= duration(''2592000s''))'
                     steps:
                       description: |-
                         The steps within the stage. setWeight is a percentage of the stage's clusters and must not decrease from one
@@ -987,12 +987,12 @@ spec:
                             type: string
                           pause:
                             description: |-
-                              The time to wait after all clusters in the step are healthy, as seconds or a string such as 90s, 15m or 24h. At
-                              most 720h. Defaults to 0, so the run continues as soon as they are healthy.
+                              The time to wait after all clusters in the step are healthy, as seconds or a string such as 90s, 15m or 7d. At
+                              most 30d. Defaults to 0, so the run continues as soon as they are healthy.
                             maximum: 2592000.0
                             minimum: 0.0
                             nullable: true
-                            pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                            pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^[1-9][0-9]?d((1?[0-9]|2[0-3])h)?([1-5]?[0-9]m)?([1-5]?[0-9]s)?$
                             properties:
                               duration:
                                 description: Not supported. Unlike in Argo Rollouts, pause is the duration itself.
@@ -1002,8 +1002,8 @@ spec:
                                 x-kubernetes-int-or-string: true
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
-                            - message: must be 0s to 720h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                              rule: type(self) in [int] || (duration(self) >= duration('0s') && duration(self) <= duration('2592000s'))
+                            - message: must be 0s to 30d, as a number of seconds or a string such as 90s, 1h30m or 7d
+                              rule: 'type(self) in [int] || (self.charAt(2) == ''d'' ? self <= ''30d'' : self.charAt(1) == ''d'' || duration(self) >= duration(''0s'') && duration(self) <= duration(''2592000s''))'
                           pods:
                             description: |-
                               The number of pods that the step updates in each Deployment and StatefulSet of its clusters, or their percentage of
@@ -1074,17 +1074,17 @@ spec:
                 maximum: 86400.0
                 minimum: 1.0
                 nullable: true
-                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$
+                pattern: ^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,7}s)?$|^1d$
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
                 - message: must be 1s to 24h, as a number of seconds or a string such as 90s, 15m or 1h30m
-                  rule: type(self) in [int] || (duration(self) >= duration('1s') && duration(self) <= duration('86400s'))
+                  rule: type(self) in [int] || (self == '1d' || duration(self) >= duration('1s') && duration(self) <= duration('86400s'))
             type: object
             x-kubernetes-validations:
             - fieldPath: .minReadySeconds
               message: minReadySeconds must be less than progressDeadlineSeconds
               reason: FieldValueInvalid
-              rule: '(type(self.minReadySeconds) in [int] ? int(self.minReadySeconds) : duration(self.minReadySeconds).getSeconds()) < (type(self.progressDeadlineSeconds) in [int] ? int(self.progressDeadlineSeconds) : duration(self.progressDeadlineSeconds).getSeconds())'
+              rule: '(type(self.minReadySeconds) in [int] ? int(self.minReadySeconds) : self.minReadySeconds == ''1d'' ? 86400 : duration(self.minReadySeconds).getSeconds()) < (type(self.progressDeadlineSeconds) in [int] ? int(self.progressDeadlineSeconds) : self.progressDeadlineSeconds == ''1d'' ? 86400 : duration(self.progressDeadlineSeconds).getSeconds())'
             - message: exactly one of canary and stages is required
               reason: FieldValueInvalid
               rule: has(self.canary) != has(self.stages)

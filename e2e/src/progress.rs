@@ -4,6 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crds::Seconds;
+
 type Sink = dyn Fn(&str) + Send + Sync;
 
 /// Destination for progress lines. Cheap to clone; clones share the start time.
@@ -50,13 +52,11 @@ impl Progress {
     }
 }
 
-/// Formats a duration for display, such as `4.2s` or `3m40s`.
+/// Formats a measured time, with tenths of a second below a minute: `4.2s` or `3m40s`.
 pub fn format_duration(duration: Duration) -> String {
-    let seconds = duration.as_secs();
-    if seconds < 60 {
-        format!("{:.1}s", duration.as_secs_f64())
-    } else {
-        format!("{}m{:02}s", seconds / 60, seconds % 60)
+    match i64::try_from(duration.as_secs()) {
+        Ok(seconds @ 60..) => Seconds(seconds).to_string(),
+        _ => format!("{:.1}s", duration.as_secs_f64()),
     }
 }
 

@@ -2,15 +2,12 @@
 
 use std::path::PathBuf;
 use std::process;
-use std::time::Duration;
 
 use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
 use clap_complete::CompletionCandidate;
 use clap_complete::engine::ArgValueCandidates;
-use crds::{ClusterSelector, parse_selector};
+use crds::{ClusterSelector, Seconds, parse_selector};
 use serde::{Deserialize, Serialize};
-
-use crate::time::parse_duration;
 
 /// Maximum value of `--wait`: one hour.
 const MAX_WAIT_SECONDS: u64 = 3600;
@@ -65,8 +62,8 @@ pub(crate) struct FreezeArguments {
     #[arg(long, required_unless_present = "list", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub reason: Option<String>,
     /// End the freeze after this time, such as 90m, 12h or 7d
-    #[arg(long = "for", value_parser = parse_duration, conflicts_with = "until")]
-    pub duration: Option<Duration>,
+    #[arg(long = "for", conflicts_with = "until")]
+    pub duration: Option<Seconds>,
     /// End the freeze at this time, in RFC 3339 format with a time zone offset
     #[arg(long, value_name = "TIME", value_parser = parse_end)]
     pub until: Option<jiff::Timestamp>,
@@ -673,8 +670,8 @@ pub(crate) struct WaitLimits {
     #[arg(long)]
     pub stage: Option<String>,
     /// The length of time to wait before giving up, such as 90s, 30m or 2h
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
-    pub timeout: Duration,
+    #[arg(long, value_name = "DURATION", default_value = "1h")]
+    pub timeout: Seconds,
     /// Keep waiting while the revision needs a user, as for an approval, instead of exiting with 5
     #[arg(long)]
     pub wait_on_hold: bool,
@@ -1130,8 +1127,8 @@ pub(crate) struct TargetOptions {
     pub steps: Vec<String>,
     /// How long the default gate checks request metrics at the end of the rollout or of each stage. Defaults to the
     /// longest pause in --steps, or else to 5m
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with = "strategy")]
-    pub soak: Option<Duration>,
+    #[arg(long, value_name = "DURATION", conflicts_with = "strategy")]
+    pub soak: Option<Seconds>,
     /// Check only health, for workloads without request metrics. The rollout then pauses only as --steps and --soak say
     #[arg(long, conflicts_with = "strategy")]
     pub no_analysis: bool,
@@ -1329,8 +1326,8 @@ pub(crate) struct ChangesArguments {
     #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(member_names))]
     pub cluster: String,
     /// List the changes that were reported within this period, such as 30m, 6h or 7d
-    #[arg(long, value_name = "DURATION", default_value = "6h", value_parser = parse_duration)]
-    pub since: Duration,
+    #[arg(long, value_name = "DURATION", default_value = "6h")]
+    pub since: Seconds,
     /// Maximum number of changes to list (1 to 5000)
     #[arg(long, value_name = "NUMBER", default_value_t = 500, value_parser = clap::value_parser!(u16).range(1..=5000))]
     pub limit: u16,

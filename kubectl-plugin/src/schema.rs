@@ -159,7 +159,7 @@ mod tests {
             json!({"rolloutStrategy": {"stages": stages}})
         };
         let names = |count: usize| (0..count).map(|number| format!("n{number}")).collect::<Vec<_>>();
-        for changes in [steps(32), soak("720h"), stages(names(16))] {
+        for changes in [steps(32), soak("720h"), soak("7d"), soak("29d23h"), soak("30d"), stages(names(16))] {
             check(&changes).unwrap();
         }
         let labeled = json!({"apiVersion": "v1", "kind": "A", "metadata": {"labels": {"a": true}}});
@@ -168,6 +168,8 @@ mod tests {
             (canary(json!({"steps": [{"setWeight": 50}, {"setWeight": 10}]})), "spec.rolloutStrategy.canary.steps:"),
             (canary(json!({"steps": [{"setWeight": 101}]})), "steps[0].setWeight:"),
             (soak("721h"), "spec.rolloutStrategy.canary.soak:"),
+            (soak("31d"), "spec.rolloutStrategy.canary.soak:"),
+            (soak("30d1s"), "spec.rolloutStrategy.canary.soak:"),
             (soak("876000h"), "spec.rolloutStrategy.canary.soak:"),
             (stages(names(17)), "spec.rolloutStrategy.stages:"),
             (stages(vec!["a".into(); 2]), "spec.rolloutStrategy.stages:"),

@@ -75,7 +75,7 @@ pub struct Analysis {
     pub interval: Option<Seconds>,
     /// The warm-up time after a cluster becomes healthy, as seconds or a string such as 90s or 15m. Nothing is measured
     /// during it, and `{{window}}` starts at its end. A Job starts at its end, and the first measurement of any other
-    /// metric follows one interval later. A shorter pause waits for that measurement. At most 720h. Defaults to 0.
+    /// metric follows one interval later. A shorter pause waits for that measurement. At most 30d. Defaults to 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]
     pub initial_delay: Option<Seconds>,
@@ -98,7 +98,7 @@ pub struct Analysis {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_no_data: Option<OnNoData>,
     /// How long the run may keep measuring with insufficient data before it is reported as on hold, from the start of
-    /// the pause, as seconds or a string such as 90s, 15m or 24h. At most 720h. Defaults to 0, so the run is on hold as
+    /// the pause, as seconds or a string such as 90s, 15m or 7d. At most 30d. Defaults to 0, so the run is on hold as
     /// soon as the pause ends. A longer time also delays the hold for a cluster whose requests have stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]

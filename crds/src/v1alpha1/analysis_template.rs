@@ -87,7 +87,9 @@ fn allow_arguments(schema: &mut Value) {
     }
     for validation in schema.get_mut("x-kubernetes-validations").and_then(Value::as_array_mut).into_iter().flatten() {
         let rule = validation["rule"].as_str().unwrap_or_default();
-        validation["rule"] = json!(rule.replace("|| (duration(self)", "|| self.startsWith('{{') || (duration(self)"));
+        if rule.contains("duration(self)") {
+            validation["rule"] = json!(rule.replacen("||", "|| self.startsWith('{{') ||", 1));
+        }
     }
     if let Some(fields) = schema.get_mut("properties").and_then(Value::as_object_mut) {
         fields.values_mut().for_each(allow_arguments);

@@ -17,7 +17,7 @@ pub struct Canary {
     #[x_kube(validation = Rule::new("self.map(step, step.setWeight).isSorted()").message("setWeight must not decrease from one step to the next").reason(Reason::FieldValueInvalid))]
     pub steps: Vec<Step>,
     /// The time that all clusters must stay healthy before the rollout has Succeeded, as seconds or a string such as
-    /// 90s, 15m or 24h. The soak ends the final step, after any pause and approval of that step. At most 720h. Defaults to
+    /// 90s, 15m or 7d. The soak ends the final step, after any pause and approval of that step. At most 30d. Defaults to
     /// the longest pause in steps. If that or this field is 0 and the last clusters would not be measured, the rollout soaks for 60s,
     /// or for its longest pause if that is shorter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -46,8 +46,8 @@ pub struct Step {
     /// 1 to 100000, or "1%" to "100%". By default, all pods are updated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pods: Option<IntOrPercent>,
-    /// The time to wait after all clusters in the step are healthy, as seconds or a string such as 90s, 15m or 24h. At
-    /// most 720h. Defaults to 0, so the run continues as soon as they are healthy.
+    /// The time to wait after all clusters in the step are healthy, as seconds or a string such as 90s, 15m or 7d. At
+    /// most 30d. Defaults to 0, so the run continues as soon as they are healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "pause_schema")]
     pub pause: Option<Seconds>,

@@ -54,7 +54,7 @@ pub struct Metric {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub success_condition: Option<String>,
 
-    /// The warm-up time for this metric. At most 720h. Defaults to the initialDelay of the analysis.
+    /// The warm-up time for this metric. At most 30d. Defaults to the initialDelay of the analysis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]
     pub initial_delay: Option<Seconds>,

@@ -86,7 +86,7 @@ pub struct DeploymentWindow {
     #[schemars(length(min = 1, max = 128))]
     pub schedule: Option<String>,
 
-    /// The length of a recurring window, as seconds or a string such as 90m or 7h. 1s to 720h. This is elapsed time,
+    /// The length of a recurring window, as seconds or a string such as 90m or 7h. 1s to 30d. This is elapsed time,
     /// also across a daylight saving change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "positive_duration_schema")]

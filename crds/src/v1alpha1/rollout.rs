@@ -237,7 +237,7 @@ fn is_default_history_limit(limit: &i32) -> bool {
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("(type(self.minReadySeconds) in [int] ? int(self.minReadySeconds) : duration(self.minReadySeconds).getSeconds()) < (type(self.progressDeadlineSeconds) in [int] ? int(self.progressDeadlineSeconds) : duration(self.progressDeadlineSeconds).getSeconds())").message("minReadySeconds must be less than progressDeadlineSeconds").reason(Reason::FieldValueInvalid).field_path(".minReadySeconds"))]
+#[x_kube(validation = Rule::new("(type(self.minReadySeconds) in [int] ? int(self.minReadySeconds) : self.minReadySeconds == '1d' ? 86400 : duration(self.minReadySeconds).getSeconds()) < (type(self.progressDeadlineSeconds) in [int] ? int(self.progressDeadlineSeconds) : self.progressDeadlineSeconds == '1d' ? 86400 : duration(self.progressDeadlineSeconds).getSeconds())").message("minReadySeconds must be less than progressDeadlineSeconds").reason(Reason::FieldValueInvalid).field_path(".minReadySeconds"))]
 #[x_kube(validation = Rule::new("has(self.canary) != has(self.stages)").message("exactly one of canary and stages is required").reason(Reason::FieldValueInvalid))]
 pub struct RolloutStrategySpec {
     /// The canary steps and the final soak, as a single stage that has all clusters. Mutually exclusive with stages.
@@ -355,10 +355,10 @@ pub struct Rollback {
     /// least 1, or a percentage of the updated clusters, rounded up. Defaults to "100%".
     #[serde(default = "default_rollback_concurrency")]
     pub max_concurrency: IntOrPercent,
-    /// How long the analysis continues after a run has succeeded, as seconds or a string such as 90s, 15m or 24h. A
+    /// How long the analysis continues after a run has succeeded, as seconds or a string such as 90s, 15m or 7d. A
     /// failed query or a matching alert in that time rolls back every cluster and quarantines the revision. With mode
     /// Manual, and for the first revision of manifests, the failure is only reported. The window ends early when the next
-    /// revision succeeds. At most 720h. Defaults to 0, so the analysis ends with the run.
+    /// revision succeeds. At most 30d. Defaults to 0, so the analysis ends with the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]
     pub window: Option<Seconds>,

@@ -42,7 +42,7 @@ pub struct Stage {
     #[x_kube(validation = Rule::new("self.map(step, step.setWeight).isSorted()").message("setWeight must not decrease from one step to the next").reason(Reason::FieldValueInvalid))]
     pub steps: Vec<Step>,
     /// The time that all clusters of the stage must stay healthy before the next stage starts, as seconds or a string
-    /// such as 90s, 15m or 24h. At most 720h. Defaults to the longest pause in the stage's steps. If that or this
+    /// such as 90s, 15m or 7d. At most 30d. Defaults to the longest pause in the stage's steps. If that or this
     /// field is 0 and the last clusters would not be measured, the stage soaks for 60s, or for its longest pause if that is shorter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "duration_schema")]

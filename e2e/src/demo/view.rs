@@ -1,5 +1,7 @@
 //! Renders snapshots as text: a live table for terminals, and change lines for other output.
 
+use crds::Seconds;
+
 use super::scenario::{NAME, Scenario};
 use super::snapshot::{Row, Snapshot};
 use crate::progress::format_duration;
@@ -141,7 +143,7 @@ fn render_bar(snapshot: &Snapshot, colors: ColorMode) -> String {
 /// Returns what the rollout waits for, with the time left.
 pub(super) fn describe_wait(snapshot: &Snapshot) -> Option<String> {
     let waiting = snapshot.waiting.as_ref()?;
-    let left = waiting.seconds_left.map_or(String::new(), |left| format!(" ({} left)", format_countdown(left)));
+    let left = waiting.seconds_left.map_or(String::new(), |left| format!(" ({} left)", Seconds(left)));
     Some(format!("{}{left}: {}", waiting.reason, waiting.message))
 }
 
@@ -155,15 +157,6 @@ pub(super) fn wrap(text: &str, columns: usize) -> Vec<String> {
         }
     }
     lines
-}
-
-/// Formats seconds as "12s", "10m" or "9m58s".
-fn format_countdown(seconds: i64) -> String {
-    match (seconds / 60, seconds % 60) {
-        (0, seconds) => format!("{seconds}s"),
-        (minutes, 0) => format!("{minutes}m"),
-        (minutes, seconds) => format!("{minutes}m{seconds}s"),
-    }
 }
 
 fn state_and_color(row: &Row, desired_image: &str) -> (String, &'static str) {
@@ -208,11 +201,6 @@ mod tests {
         let lines = render_table(&snapshot, ColorMode::Plain);
         assert!(lines.iter().all(|line| line.chars().count() <= 80), "{lines:#?}");
         assert!(lines.iter().any(|line| line.ends_with("warm-up")), "{lines:#?}");
-    }
-
-    #[test]
-    fn countdown_uses_minutes_and_seconds() {
-        assert_eq!([0, 59, 598, 600].map(format_countdown), ["0s", "59s", "9m58s", "10m"]);
     }
 
     #[test]

@@ -123,11 +123,11 @@ spec:
 ";
 
 const INVALID_STAGE_CASES: &[InvalidCase] = &[
-    ("a pause in days", "15m", "7d", &["stages[1].steps[0].pause", "such as 90s"]),
+    ("a pause in weeks", "15m", "1w", &["stages[1].steps[0].pause", "such as 90s"]),
     ("a pause without a unit", "15m", "'15'", &["steps[0].pause", "such as 90s"]),
     ("an empty pause", "15m", "''", &["steps[0].pause", "such as 90s"]),
     ("a fractional soak", "1h30m", "1.5h", &["stages[0].soak", "should match"]),
-    ("a long window", "720h", "720h1s", &["rollback.window", "must be 0s to 720h"]),
+    ("a long window", "720h", "720h1s", &["rollback.window", "must be 0s to 30d"]),
     ("a long maxPause", "24h", "2592001", &["analysis.maxPause", "less than or equal to"]),
     ("a short interval", "5s", "4s", &["analysis.interval", "must be 5s to 1h"]),
     ("canary and stages", "stages:", "canary: {steps: [{setWeight: 1}]}\n    stages:", &["one of canary and stages"]),
@@ -137,6 +137,31 @@ const INVALID_STAGE_CASES: &[InvalidCase] = &[
     ("decreasing weights", "setWeight: 50", "setWeight: 5", &["stages[1].steps", "must not decrease"]),
     ("a dependency on itself", "database", "bad-stages", &["spec.dependsOn", "cannot depend on itself"]),
     ("a duplicate dependency", "{name: database}", "{name: a}, {name: a}", &["dependsOn[1]", "Duplicate value"]),
+];
+
+/// A valid rollout with durations in days, up to their limits.
+const VALID_DAYS: &str = r"
+apiVersion: rollout.example.com/v1alpha1
+kind: ClusterScopeRollout
+metadata: {name: good-days}
+spec:
+  targetClusters: [east, west]
+  rollback: {window: 30d}
+  analysis: {interval: 45s, maxPause: 29d23h59m59s}
+  rolloutStrategy:
+    progressDeadlineSeconds: 1d
+    minReadySeconds: 86399
+    canary: {steps: [{setWeight: 10, pause: 7d}], soak: 2d12h}
+";
+
+const INVALID_DAY_CASES: &[InvalidCase] = &[
+    ("a pause of 31 days", "7d", "31d", &["steps[0].pause", "must be 0s to 30d"]),
+    ("a pause of 100 days", "7d", "100d", &["steps[0].pause", "must be 0s to 30d"]),
+    ("a window just over 30 days", "30d", "30d1s", &["rollback.window", "must be 0s to 30d"]),
+    ("days hidden in the hours", "2d12h", "2d720h", &["canary.soak", "should match"]),
+    ("an interval of a day", "45s", "1d", &["analysis.interval", "must be 5s to 1h"]),
+    ("a deadline of two days", "1d", "2d", &["progressDeadlineSeconds", "must be 1s to 24h"]),
+    ("minReadySeconds of a whole day", "86399", "1d", &["minReadySeconds", "less than"]),
 ];
 
 /// A valid pipeline with variants, which selects the members of its stages.
@@ -167,6 +192,7 @@ async fn invalid_rollouts_are_rejected_with_field_path() {
     let hub = shared_hub().await;
     check_variants(&hub, VALID_ROLLOUT, INVALID_CASES).await;
     check_variants(&hub, VALID_STAGES, INVALID_STAGE_CASES).await;
+    check_variants(&hub, VALID_DAYS, INVALID_DAY_CASES).await;
     check_variants(&hub, VALID_PIPELINE, INVALID_PIPELINE_CASES).await;
 }
 

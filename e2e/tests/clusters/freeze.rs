@@ -38,7 +38,7 @@ fn rule_77_freeze_withholds_updates_while_a_failing_member_rolls_back() {
         })
         .await;
         let frozen = run(&plugin, COMMANDER, "freeze --all -n shop --for=1h --reason=INC-7", "").await;
-        assert_contains_all(&frozen.stdout, &["all clusters (3) in namespace shop", "(in 60m)"]);
+        assert_contains_all(&frozen.stdout, &["all clusters (3) in namespace shop", "(in 1h)"]);
 
         playground.start_part(&format!("{MARS}/agent")).await.unwrap();
         let status = wait_for_reason(playground, "undelivered", "Frozen").await;

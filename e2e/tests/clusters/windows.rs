@@ -49,7 +49,7 @@ async fn check_invalid_windows(playground: &Playground, mut policy: Value) {
     for (window, message) in [
         ("schedule: '@daily'", "must be set together"),
         ("schedule: '0 0 9 * * 1', duration: 1h", "five fields"),
-        ("schedule: '@daily', duration: 0s", "must be 1s to 720h"),
+        ("schedule: '@daily', duration: 0s", "must be 1s to 30d"),
         ("schedule: '@daily', duration: 1h, timeZone: Europe/Bonn", "IANA time zone"),
         ("schedule: '@daily', duration: 1h, end: '2027-01-01T00:00:00Z'", "set either"),
         ("start: '2027-01-02T00:00:00Z', end: '2027-01-01T00:00:00Z'", "end must be after start"),

@@ -14,7 +14,7 @@ const PENDING_HEADER: [&str; 4] = ["ROLLOUT", "INTENT", "REVISION", "MESSAGE"];
 pub(crate) async fn run(connection: &Connection, arguments: &ChangesArguments) -> Result<()> {
     let ChangesArguments { cluster, since, limit, controller, output: format } = arguments;
     let address = connect_to_controller(connection, controller).await?;
-    let list = controller::list_changes(&address.url, cluster, *since, *limit).await?;
+    let list = controller::list_changes(&address.url, cluster, since.to_duration(), *limit).await?;
     match format {
         Format::Json | Format::Yaml => output::print(&list, *format)?,
         Format::Table if list.changes.is_empty() => {

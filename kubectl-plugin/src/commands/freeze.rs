@@ -34,7 +34,11 @@ pub(crate) async fn freeze(hub: &HubClient, arguments: &FreezeArguments) -> Resu
     };
     // A dry run returns the hub's time. A local clock that is behind would end the freeze early.
     let now = create(None, dry_run).await?.creation_timestamp().context("the API server returned no creation time")?.0;
-    let end = arguments.duration.map(|duration| now.checked_add(duration)).transpose().context("--for is too long")?;
+    let end = arguments
+        .duration
+        .map(|length| now.checked_add(length.to_duration()))
+        .transpose()
+        .context("--for is too long")?;
     let end = end.or(arguments.until);
     ensure!(end.is_none_or(|end| end > now), "nothing was frozen: the end must be after the hub's current time, {now}");
     let members = with_timeout(Api::<MemberCluster>::all(hub.client()).list_metadata(&ListParams::default())).await;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use anyhow::{Result, ensure};
-use crds::{PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric, PlannedStep};
+use crds::{PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric, PlannedStep, Seconds};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_client::run::format_step;
@@ -18,7 +18,6 @@ use crate::commands::plan::files::AppliedObjects;
 use crate::controller;
 use crate::output::{self, align_columns, format_names, wrap};
 use crate::port_forward::{connect_to_controller, forward_to_pod};
-use crate::time::format_duration;
 
 /// Maximum length of a variable's value in the table. JSON output has the whole value.
 const MAX_VALUE_CHARS: usize = 80;
@@ -111,7 +110,7 @@ fn format_plan(plan: &PlanResponse) -> String {
             revision.short(),
             count(plan.members, "cluster"),
             count(plan.steps.iter().filter(|step| step.number > 0).count(), "step"),
-            format_duration(plan.min_duration_seconds)
+            Seconds(plan.min_duration_seconds)
         ),
     };
     if let Some(waiting) = &plan.waiting_on {
@@ -198,10 +197,10 @@ fn format_steps(plan: &PlanResponse) -> String {
     let mut lines = vec![header.map(str::to_owned)];
     let all_pods = if plan.steps.iter().any(|step| step.pods.is_some()) { "all" } else { "" };
     for step in &plan.steps {
-        let pause = format_duration(step.pause_seconds.into());
-        let soak = format_duration(step.soak_seconds.into());
+        let pause = Seconds(step.pause_seconds.into());
+        let soak = Seconds(step.soak_seconds.into());
         let wait = match (step.pause_seconds, step.soak_seconds) {
-            (_, 0) => pause,
+            (_, 0) => pause.to_string(),
             (0, _) => format!("{soak} soak"),
             _ => format!("{pause} + {soak} soak"),
         };

@@ -6,13 +6,13 @@ use std::fmt::Write as _;
 use anyhow::{Result, anyhow};
 use crds::{
     HistoryGaps, MetricRound, MetricUnit, PodEvidence, RolloutHistory, RunDetails, RunList, RunOutcome, RunRecord,
-    Verdict,
+    Seconds, Verdict,
 };
 use jiff::Timestamp;
 
 use crate::arguments::Format;
 use crate::output::wrap;
-use crate::time::{format_age, format_duration, format_relative};
+use crate::time::{format_age, format_relative};
 use crate::{controller, output};
 
 /// The maximum number of results that are listed for a Job or web check.
@@ -164,7 +164,7 @@ fn format_details(details: &RunDetails, options: RunOutput, now: Timestamp) -> S
         text += &wrap("  Trace: ", trace_id);
     }
     for decision in decisions {
-        let offset = format_duration((decision.at / 1_000 - started.as_second()).max(0));
+        let offset = Seconds((decision.at / 1_000 - started.as_second()).max(0));
         for event in &decision.events {
             text += &wrap(&format!("+{offset:<7}  {:<18}  ", event.reason), &event.message);
             text.extend(event.evidence.iter().map(|(cluster, evidence)| format_evidence(cluster, evidence)));

@@ -84,7 +84,7 @@ async fn wait_for_target(
     limits: &WaitLimits,
     started_at: Instant,
 ) -> Result<WaitReport> {
-    let timeout = limits.timeout.saturating_sub(started_at.elapsed());
+    let timeout = limits.timeout.to_duration().saturating_sub(started_at.elapsed());
     let rollout_watcher = RolloutWatcher::new(hub, Some(name), None).await?;
     let waiting = wait_for_outcome(rollout_watcher, &mut target, limits);
     let result = tokio::time::timeout(timeout, waiting).await.unwrap_or(Ok(WaitResult::Unfinished))?;

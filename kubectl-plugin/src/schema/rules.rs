@@ -16,6 +16,7 @@ pub(super) struct Evaluator(Context<'static, 'static>);
 impl Evaluator {
     pub fn new() -> Result<Self> {
         let mut context = Context::default();
+        context.add_function("charAt", char_at)?;
         context.add_function("isSorted", is_sorted)?;
         context.add_function("matches", is_match)?;
         Ok(Self(context))
@@ -40,6 +41,10 @@ pub(super) fn list_rules(schema: &Value) -> impl Iterator<Item = (&str, &str)> {
         let rule = entry["rule"].as_str().filter(|rule| !rule.contains("oldSelf"))?;
         Some((rule, entry["message"].as_str().unwrap_or(rule)))
     })
+}
+
+fn char_at(This(text): This<Arc<String>>, index: i64) -> String {
+    usize::try_from(index).ok().and_then(|index| text.chars().nth(index)).map(String::from).unwrap_or_default()
 }
 
 fn is_sorted(This(list): This<cel::Value>) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 pub(crate) use crds::truncate_middle;
-use crds::{Content, Counts, FieldsPayload, Payload};
+use crds::{Content, Counts, FieldsPayload, Payload, Seconds};
 
 use crate::common::{MemberName, StageName, Timestamp};
 
@@ -133,13 +133,9 @@ pub(crate) fn images(images: &BTreeMap<String, String>) -> String {
     truncate_middle(&list(&images), MAX_IMAGES_CHARS)
 }
 
-/// Formats seconds in the style of kubectl, but without rounding: "90s", "5m", "9m58s", "1h30m".
+/// Formats seconds in the style of kubectl, but without rounding: "90s", "5m", "9m58s", "1h30m", "7d".
 pub(crate) fn duration(total: i64) -> String {
-    if total < 120 {
-        return format!("{total}s");
-    }
-    let part = |value: i64, unit: char| if value == 0 { String::new() } else { format!("{value}{unit}") };
-    [part(total / 3600, 'h'), part(total / 60 % 60, 'm'), part(total % 60, 's')].concat()
+    Seconds(total).to_string()
 }
 
 /// Formats members as "cluster a" or "14 clusters (a, b and 12 more)".

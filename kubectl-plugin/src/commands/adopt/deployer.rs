@@ -100,7 +100,7 @@ fn format_flags(options: &TargetOptions) -> String {
         ("--stages", stages.as_ref().map(|(key, values)| format!("{key}={values}")).unwrap_or_default()),
         ("--approval-before", approval_before.join(",")),
         ("--steps", steps.join(",")),
-        ("--soak", soak.map(|soak| format!("{}s", soak.as_secs())).unwrap_or_default()),
+        ("--soak", soak.map(|soak| soak.to_string()).unwrap_or_default()),
         ("--on-new-revision", on_new_revision.clone().unwrap_or_default()),
         ("--strategy", strategy.clone().unwrap_or_default()),
     ];

@@ -10,7 +10,7 @@ use rollout_client::revision::{find_info, format_revision};
 use crate::commands::explain::{is_held_before_update, required_steps};
 use crate::controller::StageTotals;
 use crate::output::{align_columns, format_waiting, sanitize_line};
-use crate::time::format_duration;
+use crate::time::format_remaining;
 
 const HEADER: [&str; 7] = ["STAGE", "VERSION", "HEALTHY", "WAITING", "TIME-LEFT", "COMMIT", "SOURCE"];
 
@@ -110,7 +110,7 @@ fn format_rows(status: &ClusterScopeRolloutStatus, rows: Vec<Row<'_>>, now: Time
             revision.map_or(reported, |revision| format_revision(status, revision)),
             healthy,
             waiting.map(|waiting| waiting.reason.to_string()).unwrap_or_default(),
-            seconds_left.map(format_duration).unwrap_or_default(),
+            seconds_left.map(format_remaining).unwrap_or_default(),
             info.commit,
             info.source,
         ]);

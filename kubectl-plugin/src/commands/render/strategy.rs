@@ -1,16 +1,13 @@
 //! Builds the cluster selection and the strategy of a new rollout.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, anyhow, ensure};
-use crds::{ClusterSelector, IntOrPercent, SelectorOperator, SelectorRequirement, parse_selector};
+use crds::{ClusterSelector, IntOrPercent, Seconds, SelectorOperator, SelectorRequirement, parse_selector};
 use serde_json::{Value, json};
 
 use crate::arguments::TargetOptions;
-use crate::time::parse_duration;
 
 /// The pause of a step, or the soak of a stage without steps, if no flag sets one.
-const DEFAULT_PAUSE: Duration = Duration::from_mins(5);
+const DEFAULT_PAUSE: Seconds = Seconds(300);
 
 /// Returns a rollout without a payload. Only `--no-analysis` turns its default gate off.
 pub(crate) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value> {
@@ -21,7 +18,7 @@ pub(crate) fn build_rollout(name: &str, options: &TargetOptions) -> Result<Value
     let steps = build_steps(options)?;
     let mut spec = json!({"rolloutStrategy": {"canary": {"steps": steps}}});
     if let Some(soak) = options.soak {
-        spec["rolloutStrategy"]["canary"]["soak"] = json!(format_exact(soak));
+        spec["rolloutStrategy"]["canary"]["soak"] = json!(soak.to_string());
     }
     if let Some(name) = &options.strategy {
         spec = json!({"strategyRef": {"name": name}});
@@ -72,20 +69,11 @@ fn build_steps(options: &TargetOptions) -> Result<Vec<Value>> {
     Ok(steps)
 }
 
-fn soak_without_steps(options: &TargetOptions) -> Option<Duration> {
+fn soak_without_steps(options: &TargetOptions) -> Option<Seconds> {
     options.soak.or((!options.no_analysis).then_some(DEFAULT_PAUSE))
 }
 
-/// Formats a duration exactly, as the API reads it: `90s`, `5m` or `2h`.
-fn format_exact(duration: Duration) -> String {
-    match duration.as_secs() {
-        seconds @ 1.. if seconds % 3600 == 0 => format!("{}h", seconds / 3600),
-        seconds @ 1.. if seconds % 60 == 0 => format!("{}m", seconds / 60),
-        seconds => format!("{seconds}s"),
-    }
-}
-
-fn parse_step(text: &str, mut pause: Duration) -> Result<Value> {
+fn parse_step(text: &str, mut pause: Seconds) -> Result<Value> {
     let mut parts = text.split(':');
     let weight: u32 = parts.next().unwrap_or_default().trim_end_matches('%').parse()?;
     ensure!((1..=100).contains(&weight), "the weight must be 1 to 100");
@@ -96,11 +84,11 @@ fn parse_step(text: &str, mut pause: Duration) -> Result<Value> {
             let pods: IntOrPercent = serde_json::from_value(step["pods"].clone())?;
             ensure!(pods.resolve_ceil(1) > 0, "pods must not be 0");
         } else {
-            pause = parse_duration(part).map_err(anyhow::Error::msg)?;
+            pause = part.parse()?;
         }
     }
-    if !pause.is_zero() {
-        step["pause"] = json!(format_exact(pause));
+    if pause.0 > 0 {
+        step["pause"] = json!(pause.to_string());
     }
     Ok(step)
 }
@@ -114,7 +102,7 @@ fn build_stage(key: &str, value: &str, steps: &[Value], options: &TargetOptions)
     }
     let soak = if options.steps.is_empty() { soak_without_steps(options) } else { options.soak };
     if let Some(soak) = soak {
-        stage["soak"] = json!(format_exact(soak));
+        stage["soak"] = json!(soak.to_string());
     }
     if options.approval_before.iter().any(|stage| stage == value) {
         stage["approvalBefore"] = json!(crds::Approval::Required);
@@ -165,12 +153,12 @@ mod tests {
         let expected = json!({"steps": [{"setWeight": 10, "pods": 1, "pause": "5m"}]});
         assert_eq!(strategy(&with_steps("10:pods=1"))["canary"], expected);
 
-        let mut options = TargetOptions { soak: Some(Duration::from_mins(1)), ..with_steps("10:2m:pods=5%,10,50%:0s") };
-        let steps = json!([{"setWeight": 10, "pods": "5%", "pause": "2m"}, {"setWeight": 10, "pause": "1m"}, {"setWeight": 50}]);
-        assert_eq!(strategy(&options)["canary"], json!({"steps": steps, "soak": "1m"}));
+        let mut options = TargetOptions { soak: Some(Seconds(60)), ..with_steps("10:2m:pods=5%,10,50%:0s") };
+        let steps = json!([{"setWeight": 10, "pods": "5%", "pause": "2m"}, {"setWeight": 10, "pause": "60s"}, {"setWeight": 50}]);
+        assert_eq!(strategy(&options)["canary"], json!({"steps": steps, "soak": "60s"}));
         options.stages = Some(("env".to_owned(), "qa,prod".to_owned()));
         for stage in strategy(&options)["stages"].as_array().unwrap() {
-            assert_eq!([&stage["steps"], &stage["soak"]], [&steps, &json!("1m")]);
+            assert_eq!([&stage["steps"], &stage["soak"]], [&steps, &json!("60s")]);
         }
     }
 
@@ -179,7 +167,7 @@ mod tests {
         let spec = |options: &TargetOptions| build_rollout("web", options).map(|mut rollout| rollout["spec"].take());
         let steps = json!([{"setWeight": 10, "pause": "5m"}, {"setWeight": 50, "pause": "5m"}]);
         assert_eq!(spec(&TargetOptions::default()).unwrap(), json!({"rolloutStrategy": {"canary": {"steps": steps}}}));
-        let no_soak = TargetOptions { soak: Some(Duration::ZERO), ..TargetOptions::default() };
+        let no_soak = TargetOptions { soak: Some(Seconds(0)), ..TargetOptions::default() };
         let staged = TargetOptions { stages: Some(("env".to_owned(), "qa".to_owned())), ..no_soak.clone() };
         for options in [no_soak, staged, with_steps("10:0s,50:0s")] {
             assert!(spec(&options).unwrap()["analysis"].is_null(), "{options:?}");

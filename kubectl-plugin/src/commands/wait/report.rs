@@ -120,9 +120,7 @@ fn format_table(outcomes: &[WaitReport]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
-    use crds::{Reason, WaitingOnStatus};
+    use crds::{Reason, Seconds, WaitingOnStatus};
 
     use super::*;
 
@@ -130,12 +128,7 @@ mod tests {
         let waiting = Some(WaitingOnStatus::new(reason, "the evidence".to_owned()));
         let hold = waiting.clone().filter(|waiting| waiting.reason.needs_user());
         let target = Target { label: Some("v2".to_owned()), hold, waiting, ..Target::default() };
-        describe_outcome(
-            name,
-            &target,
-            result,
-            &WaitLimits { stage: None, timeout: Duration::ZERO, wait_on_hold: false },
-        )
+        describe_outcome(name, &target, result, &WaitLimits { stage: None, timeout: Seconds(0), wait_on_hold: false })
     }
 
     #[test]
@@ -165,7 +158,7 @@ mod tests {
     fn last_line_says_what_was_not_measured() {
         let unmeasured = vec!["requests to Deployment shop/worker".to_owned(), "alerts".to_owned()];
         let target = Target { label: Some("v2".to_owned()), unmeasured, ..Target::default() };
-        let limits = WaitLimits { stage: None, timeout: Duration::ZERO, wait_on_hold: false };
+        let limits = WaitLimits { stage: None, timeout: Seconds(0), wait_on_hold: false };
         assert_eq!(
             format_table(&[describe_outcome("worker", &target, WaitResult::Succeeded, &limits)]),
             "NAME     REVISION   RESULT      NOT MEASURED\n\
