@@ -1,4 +1,4 @@
-//! The subcommands.
+//! The subcommands. Each has its arguments in a struct, whose doc comments become the `--help` text.
 
 pub(crate) mod action;
 pub(crate) mod adopt;

@@ -45,7 +45,7 @@ mod tests {
     use clap::CommandFactory as _;
 
     use super::*;
-    use crate::arguments::Arguments;
+    use crate::cli::Arguments;
 
     #[test]
     fn every_subcommand_is_in_exactly_one_group() {

@@ -5,15 +5,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail, ensure};
+use clap::Args;
 use crds::{ClusterScopeRollout, Scopes};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 
-use crate::arguments::Namespaces;
+use crate::arguments::parse_dns_label;
 use crate::output::{align_columns, format_names, sanitize_line};
 
 /// The annotation that gives a rollout without a payload its scope.
 const NAMESPACE_ANNOTATION: &str = "rollout.example.com/namespace";
+
+/// The value of `--namespace`.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct Namespaces {
+    /// Only rollouts that change one of these comma-separated namespaces of the member clusters
+    #[arg(short, long = "namespace", value_name = "NAMESPACE", value_delimiter = ',', value_parser = parse_dns_label)]
+    pub namespaces: Vec<String>,
+}
 
 impl Namespaces {
     /// Returns whether the flag is set.

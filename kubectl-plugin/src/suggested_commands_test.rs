@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::Parser as _;
 
-use crate::arguments::Arguments;
+use crate::cli::Arguments;
 
 /// The directories with text that users read at run time.
 const DIRECTORIES: [&str; 8] = [

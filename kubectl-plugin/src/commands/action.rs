@@ -4,19 +4,59 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
+use clap::Args;
+use clap_complete::engine::ArgValueCandidates;
 use crds::{ActionKind, ActionOutcome, ClusterScopeRollout, RolloutAction};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_client::action::{ActionRequest, create_action, format_outcome, outcome, wait_for_outcome};
 
-use crate::arguments::{Format, WaitOptions};
+use crate::arguments::{Format, MAX_WAIT_SECONDS, parse_rollout_name, rollout_names};
 use crate::output;
 
 /// Exit code when an action or a rollout is still pending after the timeout.
 pub(super) const EXIT_TIMEOUT: u8 = 3;
 
+/// Accept a hub that was restored from an older backup.
+///
+/// Releases all rollouts that are on hold because of the restore.
+#[derive(Debug, Args)]
+pub(crate) struct AcceptHubArguments {
+    /// Name of any rollout on the hub
+    #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
+    pub name: String,
+    #[command(flatten)]
+    pub options: RequiredReason,
+}
+
+/// Arguments of an action that requires a reason.
+#[derive(Debug, Args)]
+pub(crate) struct RequiredReason {
+    /// Reason to record with the action (1 to 1024 characters)
+    #[arg(long)]
+    pub reason: String,
+    #[command(flatten)]
+    pub wait: WaitOptions,
+}
+
+/// Options for waiting for an action and printing its outcome.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct WaitOptions {
+    /// Seconds to wait for the outcome. Zero means do not wait. Exits with 1 if the action is rejected, and with 3 if
+    /// it is still pending, in which case it may be applied later
+    #[arg(long = "wait", value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u64).range(0..=MAX_WAIT_SECONDS))]
+    pub wait_seconds: u64,
+    #[arg(short, long, value_enum, default_value_t)]
+    pub output: Format,
+}
+
+pub(crate) async fn accept_hub(hub: &HubClient, arguments: &AcceptHubArguments) -> Result<ExitCode> {
+    let AcceptHubArguments { name, options } = arguments;
+    run(hub, name, ActionRequest::AcceptHub, &options.reason, options.wait).await
+}
+
 /// Creates a `RolloutAction`, waits for its outcome and prints it.
-pub(crate) async fn run(
+pub(super) async fn run(
     hub: &HubClient,
     name: &str,
     request: ActionRequest<'_>,

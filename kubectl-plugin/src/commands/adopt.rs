@@ -1,5 +1,6 @@
 //! The `adopt` command, which writes rollouts for the workloads that already run in a namespace.
 
+mod arguments;
 mod choice;
 mod deployer;
 mod fit;
@@ -18,9 +19,10 @@ use kube::{Api, ResourceExt as _};
 use rollout_client::{HubClient, with_timeout};
 use serde_json::{Value, json};
 
+pub(crate) use self::arguments::AdoptArguments;
 use super::plan::plan_on_leader;
 use super::render::strategy::build_rollout;
-use crate::arguments::{AdoptArguments, Connection, ControllerOptions};
+use crate::arguments::{Connection, ControllerOptions};
 use crate::controller::request_plan;
 use crate::input::read_file;
 use crate::output::sanitize_line;

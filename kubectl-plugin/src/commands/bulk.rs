@@ -1,5 +1,6 @@
 //! `pause` and the actions on runs. For several rollouts, they print a plan and ask for confirmation.
 
+mod arguments;
 mod image;
 mod plan;
 
@@ -16,19 +17,75 @@ use kube::api::ListParams;
 use rollout_client::action::{ActionRequest, format_outcome, outcome, submit_action, wait_for_outcome};
 use rollout_client::{HubClient, pause, with_timeout};
 
-use super::action;
-use crate::arguments::{Format, Selection, WaitOptions};
+use self::arguments::Selection;
+pub(crate) use self::arguments::{
+    AbortArguments, ApproveArguments, ExpediteArguments, PauseArguments, ResumeArguments, RetryArguments,
+    RollbackArguments,
+};
+use super::action::{self, WaitOptions};
+use crate::arguments::{Connection, Format};
 use crate::namespaces::format_namespaces;
 use crate::output::{self, sanitize_line};
-pub(crate) use image::roll_back_image;
-pub(crate) use plan::Operation;
-use plan::{Effect, Plan};
+use crate::port_forward::connect_to_controller;
+use plan::{Effect, Operation, Plan};
 
 /// Maximum number of concurrent requests, so that a large selection does not flood the API server.
 const CONCURRENCY: usize = 32;
 
+pub(crate) async fn approve(hub: &HubClient, arguments: &ApproveArguments) -> Result<ExitCode> {
+    let ApproveArguments { selection, stage, step, revision, options } = arguments;
+    let request = ActionRequest::Approve { stage: stage.as_deref(), step: *step, revision: revision.as_deref() };
+    act(hub, selection, request, &options.reason, options.wait).await
+}
+
+pub(crate) async fn abort(hub: &HubClient, arguments: &AbortArguments) -> Result<ExitCode> {
+    let AbortArguments { selection, revision, options } = arguments;
+    let request = ActionRequest::Abort { revision: revision.as_deref() };
+    act(hub, selection, request, &options.reason, options.wait).await
+}
+
+pub(crate) async fn rollback(
+    hub: &HubClient,
+    connection: &Connection,
+    arguments: &RollbackArguments,
+) -> Result<ExitCode> {
+    let RollbackArguments { selection, revision, uninstall, image, options, controller } = arguments;
+    if let Some(text) = image {
+        let address = connect_to_controller(connection, controller).await?;
+        return Box::pin(image::roll_back_image(hub, &address.url, selection, text, options)).await;
+    }
+    let request = ActionRequest::Rollback { revision: revision.as_deref(), uninstall: *uninstall };
+    act(hub, selection, request, &options.reason, options.wait).await
+}
+
+pub(crate) async fn expedite(hub: &HubClient, arguments: &ExpediteArguments) -> Result<ExitCode> {
+    let ExpediteArguments { selection, revision, options } = arguments;
+    let request = ActionRequest::Expedite { revision: revision.as_deref() };
+    act(hub, selection, request, &options.reason, options.wait).await
+}
+
+pub(crate) async fn retry(hub: &HubClient, arguments: &RetryArguments) -> Result<ExitCode> {
+    let RetryArguments { selection, catch_up, revision, options } = arguments;
+    let request = ActionRequest::Retry { catch_up: *catch_up, revision: revision.as_deref() };
+    act(hub, selection, request, &options.reason, options.wait).await
+}
+
+pub(crate) async fn pause(hub: &HubClient, arguments: &PauseArguments) -> Result<ExitCode> {
+    run(hub, &arguments.selection, Operation::Pause).await
+}
+
+pub(crate) async fn resume(hub: &HubClient, arguments: &ResumeArguments) -> Result<ExitCode> {
+    let ResumeArguments { selection, reason, revision, wait } = arguments;
+    match reason {
+        Some(reason) => {
+            act(hub, selection, ActionRequest::Resume { revision: revision.as_deref() }, reason, *wait).await
+        }
+        None => run(hub, selection, Operation::Unpause).await,
+    }
+}
+
 /// Creates a `RolloutAction` for each selected rollout.
-pub(crate) async fn act(
+async fn act(
     hub: &HubClient,
     selection: &Selection,
     request: ActionRequest<'_>,
@@ -39,7 +96,7 @@ pub(crate) async fn act(
 }
 
 /// Applies an operation to the selected rollouts. An error for one rollout does not stop the others.
-pub(crate) async fn run(hub: &HubClient, selection: &Selection, operation: Operation<'_>) -> Result<ExitCode> {
+async fn run(hub: &HubClient, selection: &Selection, operation: Operation<'_>) -> Result<ExitCode> {
     let name = match selection.names.as_slice() {
         [name] if !operation.needs_review() => name,
         _ => return Box::pin(run_many(hub, selection, operation)).await,
@@ -263,12 +320,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::arguments::{Arguments, Command};
+    use crate::cli::{Arguments, Command};
 
     /// Returns the rollouts that `pause` with these flags acts on. Each is named after its namespace.
     fn select(flags: &str) -> Result<Vec<String>> {
         let arguments = Arguments::parse_from(format!("cr pause {flags}").split(' '));
-        let Command::Pause { selection, .. } = arguments.command else { unreachable!() };
+        let Command::Pause(PauseArguments { selection, .. }) = arguments.command else { unreachable!() };
         let rollouts = ["shop", "store"].map(|name| {
             let workload = json!({"kind": "Deployment", "namespace": name, "name": "a", "images": {"app": "v2"}});
             let object = json!({"metadata": {"name": name}, "spec": {"workload": workload}});
@@ -294,7 +351,7 @@ mod tests {
     fn rule_44_namespace_flag_refuses_a_rollout_that_also_changes_another_namespace() {
         for (flags, is_allowed) in [("--all -n shop", false), ("--all -n shop,pay", true), ("both -n shop", true)] {
             let arguments = Arguments::parse_from(format!("cr pause {flags}").split(' '));
-            let Command::Pause { selection, .. } = arguments.command else { unreachable!() };
+            let Command::Pause(PauseArguments { selection, .. }) = arguments.command else { unreachable!() };
             let manifests = ["shop", "pay"]
                 .map(|name| json!({"apiVersion": "v1", "kind": "A", "metadata": {"namespace": name, "name": "a"}}));
             let object = json!({"metadata": {"name": "both"}, "spec": {"manifests": manifests}});

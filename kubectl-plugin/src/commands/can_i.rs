@@ -6,10 +6,63 @@
 use std::process::ExitCode;
 
 use anyhow::Result;
+use clap::{ArgGroup, Args, ValueEnum};
 use crds::Scopes;
 use rollout_client::HubClient;
 
-use crate::arguments::CanIArguments;
+use crate::arguments::parse_rollout_name;
+
+/// Check whether an action is allowed in a namespace of the member clusters
+///
+/// Prints yes, or prints no and exits with 1.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  # Check whether you can deploy to the namespace shop
+  kubectl clusterrollout can-i deploy shop
+
+  # Check whether you can approve the rollout checkout
+  kubectl clusterrollout can-i approve --rollout=checkout")]
+#[command(group = ArgGroup::new("scope").required(true).multiple(true).args(["namespaces", "kinds", "rollout"]))]
+pub(crate) struct CanIArguments {
+    /// The verb to check. deploy covers creating, updating, pausing and deleting rollouts. abort covers rollback
+    #[arg(value_enum)]
+    pub verb: Verb,
+    /// Namespaces in the member clusters, or * for all namespaces
+    #[arg(value_name = "NAMESPACE")]
+    pub namespaces: Vec<String>,
+    /// Cluster-scoped kind, such as storageclass.storage.k8s.io, or * for all kinds. Can be repeated
+    #[arg(long = "kind", value_name = "KIND.GROUP")]
+    pub kinds: Vec<String>,
+    /// Check all namespaces and kinds that this rollout changes
+    #[arg(long, value_name = "NAME", value_parser = parse_rollout_name)]
+    pub rollout: Option<String>,
+}
+
+/// The RBAC verbs that apply to the scopes of a rollout.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum Verb {
+    Deploy,
+    Approve,
+    #[value(alias = "rollback")]
+    Abort,
+    Expedite,
+    Retry,
+    Resume,
+}
+
+impl Verb {
+    /// Returns the verb as it appears in RBAC rules.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Deploy => "deploy",
+            Self::Approve => "approve",
+            Self::Abort => "abort",
+            Self::Expedite => "expedite",
+            Self::Retry => "retry",
+            Self::Resume => "resume",
+        }
+    }
+}
 
 /// Checks each scope against the hub and prints the result.
 pub(crate) async fn run(hub: &HubClient, arguments: CanIArguments) -> Result<ExitCode> {

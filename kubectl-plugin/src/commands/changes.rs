@@ -1,14 +1,40 @@
 //! `changes`: what rollouts changed on one cluster.
 
 use anyhow::Result;
-use crds::{ChangeKind, ClusterChange, PendingChange};
+use clap::Args;
+use clap_complete::engine::ArgValueCandidates;
+use crds::{ChangeKind, ClusterChange, PendingChange, Seconds};
 
-use crate::arguments::{ChangesArguments, Connection, Format};
+use crate::arguments::{Connection, ControllerOptions, Format, member_names};
 use crate::port_forward::connect_to_controller;
 use crate::{controller, output};
 
 const HEADER: [&str; 8] = ["TIME", "ROLLOUT", "KIND", "REVISION", "OUTCOME", "AUTHOR", "CHANGE", "NOTES"];
 const PENDING_HEADER: [&str; 4] = ["ROLLOUT", "INTENT", "REVISION", "MESSAGE"];
+
+/// List the changes that rollouts made to a cluster
+///
+/// Lists updates, rollbacks and drift repairs with their authors, newest first, including those of deleted rollouts.
+/// Prints a warning if the list may be incomplete.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  # List what changed on the cluster prod-eu in the last six hours
+  kubectl clusterrollout changes --cluster prod-eu --since 6h")]
+pub(crate) struct ChangesArguments {
+    /// Name of the member cluster
+    #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(member_names))]
+    pub cluster: String,
+    /// List the changes that were reported within this period, such as 30m, 6h or 7d
+    #[arg(long, value_name = "DURATION", default_value = "6h")]
+    pub since: Seconds,
+    /// Maximum number of changes to list (1 to 5000)
+    #[arg(long, value_name = "NUMBER", default_value_t = 500, value_parser = clap::value_parser!(u16).range(1..=5000))]
+    pub limit: u16,
+    #[command(flatten)]
+    pub controller: ControllerOptions,
+    #[arg(short, long, value_enum, default_value_t)]
+    pub output: Format,
+}
 
 /// Prints the changes, newest first. The reasons why some may be missing go to standard error.
 pub(crate) async fn run(connection: &Connection, arguments: &ChangesArguments) -> Result<()> {

@@ -5,6 +5,7 @@ mod findings;
 use std::process::ExitCode;
 
 use anyhow::Result;
+use clap::Args;
 use crds::{ClusterScopeRollout, ControllerHealth, MemberCluster, PlanRequest};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -26,28 +27,38 @@ const PAGE_SIZE: u32 = 500;
 const MAX_PLANNED: u32 = 20;
 const ACCESS_FIX: &str = "Fix the error, or run the check as a hub administrator.";
 
+/// Check the installation, the member clusters and the metric sources
+///
+/// Checks versions, CRDs, the controller and its store, certificates, whether the members are reachable, and whether each
+/// Prometheus source has series for them. For the first 20 rollouts, shows what plan finds about each workload's
+/// request metrics. Changes nothing.
+///
+/// Exits with 1 if a check failed or could not be performed. Warnings do not change the exit code.
+#[derive(Debug, Args)]
+pub(crate) struct CheckArguments {
+    #[command(flatten)]
+    pub controller: ControllerOptions,
+    #[arg(short, long, value_enum, default_value_t)]
+    pub output: Format,
+}
+
 /// Runs all checks. Exits with 1 if one failed or could not be performed.
-pub(crate) async fn run(
-    hub: &HubClient,
-    connection: &Connection,
-    options: &ControllerOptions,
-    format: Format,
-) -> Result<ExitCode> {
+pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &CheckArguments) -> Result<ExitCode> {
     let mut findings = Vec::new();
     match with_timeout(hub.client().apiserver_version()).await {
         Ok(version) => {
             findings.push(findings::judge_kubernetes(&version.git_version));
             findings.push(check_crds(hub).await);
-            findings.extend(check_installation(hub, connection, options).await);
+            findings.extend(check_installation(hub, connection, &arguments.controller).await);
         }
         Err(error) => findings.push(
             Verdict::Failed.of("kubernetes", format!("{error:#}")).with_fix("Check the kubeconfig and its context."),
         ),
     }
-    if format == Format::Table {
+    if arguments.output == Format::Table {
         print!("{}", findings::format_findings(&findings));
     } else {
-        output::print(&findings, format)?;
+        output::print(&findings, arguments.output)?;
     }
     let is_healthy = findings.iter().all(|finding| matches!(finding.verdict, Verdict::Passed | Verdict::Warning));
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -3,10 +3,8 @@
 use std::ffi::OsString;
 
 use anyhow::{Context as _, Result};
-use clap::CommandFactory as _;
+use clap::{Args, Command};
 use clap_complete::engine::complete;
-
-use crate::arguments::Arguments;
 
 /// The script that kubectl runs to complete plugin commands, if it is on the `PATH`.
 pub(crate) const KUBECTL_SCRIPT: &str = "#!/bin/sh\n\
@@ -15,11 +13,19 @@ pub(crate) const KUBECTL_SCRIPT: &str = "#!/bin/sh\n\
 /// The completion directive that disables the fallback to file names.
 const NO_FILE_COMPLETION: &str = ":4";
 
+/// Print completion candidates for kubectl
+#[derive(Debug, Args)]
+#[command(hide = true)]
+pub(crate) struct CompleteArguments {
+    /// The command line typed so far
+    #[arg(last = true)]
+    pub words: Vec<String>,
+}
+
 /// Prints the completions of the last word in the format that kubectl expects.
-pub(crate) fn print_candidates(words: Vec<String>) -> Result<()> {
+pub(crate) fn print_candidates(mut command: Command, words: Vec<String>) -> Result<()> {
     let last_word_index = words.len().max(1);
     let arguments = [OsString::from("kubectl-clusterrollout")].into_iter().chain(words.into_iter().map(OsString::from));
-    let mut command = Arguments::command();
     let candidates =
         complete(&mut command, arguments.collect(), last_word_index, None).context("failed to complete the command")?;
     for candidate in candidates.iter().filter(|candidate| !candidate.is_hide_set()) {

@@ -3,12 +3,49 @@
 use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
+use clap::Args;
+use clap_complete::engine::ArgValueCandidates;
 use crds::MemberCluster;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use rollout_client::gitops::find_revert;
 use rollout_client::{FIELD_MANAGER, HubClient, with_timeout};
 use serde_json::json;
+
+use crate::arguments::{member_names, parse_dns_label};
+
+/// Keep all rollouts from updating a cluster, as during maintenance
+///
+/// Sets spec.cordoned on the MemberCluster, which requires get and patch on memberclusters. Runs continue without the
+/// cluster. Updates in progress, rollbacks and drift repair continue on it.
+///
+/// Exits with 1 if Argo CD or Flux sets spec.cordoned from Git, because its next sync ends the cordon.
+#[derive(Debug, Args)]
+#[allow(clippy::doc_markdown)] // This is help text, not Markdown.
+#[command(after_help = "Examples:
+  # Leave prod-eu out of releases during its upgrade
+  kubectl clusterrollout cordon prod-eu")]
+pub(crate) struct CordonArguments {
+    #[command(flatten)]
+    pub clusters: ClusterNames,
+}
+
+/// Let rollouts update a cordoned cluster again
+///
+/// The cluster catches up with the releases that it has missed.
+#[derive(Debug, Args)]
+pub(crate) struct UncordonArguments {
+    #[command(flatten)]
+    pub clusters: ClusterNames,
+}
+
+/// Arguments of `cordon` and `uncordon`.
+#[derive(Debug, Args)]
+pub(crate) struct ClusterNames {
+    /// Names of the member clusters
+    #[arg(add = ArgValueCandidates::new(member_names), required = true, value_name = "CLUSTER", value_parser = parse_dns_label)]
+    pub names: Vec<String>,
+}
 
 /// Cordons or uncordons each cluster. An error for one does not stop the others.
 pub(crate) async fn run(hub: &HubClient, names: &[String], cordoned: bool) -> Result<ExitCode> {

@@ -15,6 +15,7 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
+use clap::Args;
 use kube::Client;
 use parking_lot::RwLock;
 use rollout_client::{HubClient, dashboard_api};
@@ -33,6 +34,16 @@ const COOKIE: &str = "rollout-page";
 /// Length of the secret in bytes.
 const SECRET_BYTES: usize = 16;
 
+/// Port-forward to the dashboard (Ctrl-C to stop)
+#[derive(Debug, Args)]
+pub(crate) struct DashboardArguments {
+    /// Local port to listen on. Defaults to 8780, so that links can be shared, or to a free port if 8780 is in use
+    #[arg(long)]
+    pub port: Option<u16>,
+    #[command(flatten)]
+    pub controller: ControllerOptions,
+}
+
 /// Shared state of the proxy.
 #[derive(Clone)]
 struct Proxy {
@@ -44,12 +55,8 @@ struct Proxy {
 }
 
 /// Prints the dashboard URL and serves it until interrupted.
-pub(crate) async fn run(
-    hub: HubClient,
-    connection: &Connection,
-    controller: &ControllerOptions,
-    port: Option<u16>,
-) -> Result<()> {
+pub(crate) async fn run(hub: HubClient, connection: &Connection, arguments: &DashboardArguments) -> Result<()> {
+    let &DashboardArguments { port, ref controller } = arguments;
     let ControllerAddress { url, mut port_forward } = connect_to_controller(connection, controller).await?;
     let listener = match (TcpListener::bind(("127.0.0.1", port.unwrap_or(DEFAULT_PORT))).await, port) {
         (bind_result, Some(port)) => bind_result.with_context(|| format!("unable to listen on port {port}"))?,

@@ -1,9 +1,11 @@
 //! `diff`: shows what applying files would change, using only what the caller can read from the hub and from registries.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
+use clap::{ArgGroup, Args, ValueEnum};
 use crds::config_changes::ConfigChanges;
 use crds::{
     ClusterScopeRollout, ClusterScopeRolloutSpec, Manifest, ObjectChange, ObjectDiff, ObjectRef, Phase, Variant,
@@ -15,7 +17,7 @@ use rollout_client::revision::{format_revision, spec_revision};
 use rollout_client::{HubClient, with_timeout};
 use serde_json::{Value, json};
 
-use crate::arguments::{Connection, DiffArguments, DryRun};
+use crate::arguments::{Connection, Files};
 use crate::commands::plan::files::{AppliedObjects, read_files};
 use crate::output::{format_health, format_object_diff, print_sanitized};
 use crate::registry::pull_manifests;
@@ -23,6 +25,44 @@ use crate::registry::pull_manifests;
 /// The annotations that kubectl and the hub maintain.
 const IGNORED_ANNOTATIONS: [&str; 3] =
     ["kubectl.kubernetes.io/last-applied-configuration", crds::AUTHOR_ANNOTATION, crds::AUTHOR_GENERATION_ANNOTATION];
+
+/// Show what applying a file would change in a rollout and its payload
+///
+/// Compares with the rollout on the hub, and needs no port-forward. Pulls artifacts with the credentials in your Docker
+/// configuration. To compare with what each cluster runs, use plan --diff.
+///
+/// Exits with 0 if there are no differences, 1 if there are, and 2 on an error, as kubectl diff does.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  # Validate a change and show its differences
+  kubectl clusterrollout diff -f rollout.yaml
+
+  # Show the differences with read-only access to the hub
+  kubectl clusterrollout diff -f rollout.yaml --dry-run=client")]
+#[command(group(ArgGroup::new("input").required(true).args(["filename", "kustomize"])))]
+pub(crate) struct DiffArguments {
+    #[command(flatten)]
+    pub files: Files,
+    /// How to determine the result of applying the files
+    #[arg(long, value_enum, default_value_t, value_name = "STRATEGY")]
+    pub dry_run: DryRun,
+    /// Pull artifacts over HTTP instead of HTTPS
+    #[arg(long)]
+    pub plain_http: bool,
+    /// PEM file with additional CA certificates for the registry
+    #[arg(long, value_name = "FILE", conflicts_with = "plain_http")]
+    pub ca_file: Option<PathBuf>,
+}
+
+/// The value of `--dry-run`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum DryRun {
+    /// The hub validates and merges the files. Requires the same permissions as kubectl apply
+    #[default]
+    Server,
+    /// The files are neither validated nor merged. Requires only get on the rollouts
+    Client,
+}
 
 /// Prints the differences of each rollout. Exits with 1 if there are any.
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &DiffArguments) -> Result<ExitCode> {

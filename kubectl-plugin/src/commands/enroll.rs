@@ -5,6 +5,7 @@
 //! user's own credentials.
 
 mod agentless;
+mod arguments;
 mod chart;
 pub(super) mod installation;
 pub(super) mod preset;
@@ -30,11 +31,13 @@ use kube::api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostPa
 use rollout_client::{FIELD_MANAGER, HubClient, with_timeout};
 use serde_json::{Value, json};
 
+pub(crate) use self::arguments::EnrollArguments;
+use self::arguments::Preset;
 use self::installation::Installation;
 use self::preset::Permissions;
 use self::takeover::NameHolder;
 use self::targets::Target;
-use crate::arguments::{Connection, EnrollArguments, Preset};
+use crate::arguments::Connection;
 use crate::discovery::controller_namespace;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl, run_with_input};
 

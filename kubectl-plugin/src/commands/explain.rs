@@ -1,18 +1,23 @@
-//! `explain`: describes what a rollout is waiting for and suggests next steps. No I/O.
+//! `explain`: describes what a rollout is waiting for and suggests next steps.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use anyhow::Result;
+use clap::Args;
+use clap_complete::engine::ArgValueCandidates;
 use crds::{ActionKind, ClusterScopeRollout, ClusterScopeRolloutStatus, NextStep, Phase, Reason, WaitingOnStatus};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use rollout_client::revision::{find_info, format_revision};
-use rollout_client::rollback;
 use rollout_client::run::{format_command, format_step, has_earlier_runs, is_retry_optional, runs_with_action};
+use rollout_client::{HubClient, rollback};
 
+use crate::arguments::{parse_rollout_name, rollout_names};
+use crate::namespaces::Namespaces;
 use crate::output::{
     format_health, format_notes, format_stage, format_title, format_waiting, format_waiting_run, other_runs,
-    sanitize_line, wrap,
+    print_sanitized, sanitize_line, wrap,
 };
 use crate::time::format_relative;
 
@@ -25,9 +30,22 @@ const MAX_CLUSTERS_IN_STATUS: usize = 50;
 /// The width of the titles.
 const TITLE_WIDTH: usize = 10;
 
+/// Explain what a rollout is waiting for and suggest next steps
+#[derive(Debug, Args)]
+pub(crate) struct ExplainArguments {
+    /// Name of the rollout
+    #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
+    pub name: String,
+    #[command(flatten)]
+    pub namespaces: Namespaces,
+    /// Also print the Prometheus queries and the reports of further clusters
+    #[arg(short, long)]
+    pub verbose: bool,
+}
+
 /// Whether to print queries and details.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verbosity {
+enum Verbosity {
     Brief,
     Verbose,
 }
@@ -47,8 +65,16 @@ impl Lines {
     }
 }
 
+/// Prints the explanation of a rollout.
+pub(crate) async fn run(hub: &HubClient, arguments: &ExplainArguments) -> Result<()> {
+    let verbosity = if arguments.verbose { Verbosity::Verbose } else { Verbosity::Brief };
+    let rollout = hub.rollout(&arguments.name).await?;
+    print_sanitized(&format_explanation(&rollout, verbosity, Timestamp::now()));
+    Ok(())
+}
+
 /// Returns the multi-line explanation.
-pub(crate) fn format_explanation(rollout: &ClusterScopeRollout, verbosity: Verbosity, now: Timestamp) -> String {
+fn format_explanation(rollout: &ClusterScopeRollout, verbosity: Verbosity, now: Timestamp) -> String {
     let name = rollout.name_any();
     let empty_status = ClusterScopeRolloutStatus::default();
     let status = rollout.status.as_ref().unwrap_or(&empty_status);
@@ -459,7 +485,7 @@ mod tests {
         let run = serde_json::from_value(run).unwrap();
         for action in ActionKind::ALL.into_iter().filter(|action| *action != ActionKind::AcceptHub) {
             let command = format_command("r", action, &run);
-            <crate::arguments::Arguments as clap::Parser>::try_parse_from(command.split(' ').skip(1)).unwrap();
+            <crate::cli::Arguments as clap::Parser>::try_parse_from(command.split(' ').skip(1)).unwrap();
         }
     }
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use clap::{ArgGroup, Args};
 use crds::{
     AUTHOR_ANNOTATION, ClusterSelector, DeploymentWindow, FREEZE_LABEL, MemberCluster, RolloutPolicy,
-    RolloutPolicySpec, WindowKind, parse_selector,
+    RolloutPolicySpec, Seconds, WindowKind, parse_selector,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -14,9 +15,77 @@ use kube::{Api, ResourceExt as _};
 use rollout_client::{FIELD_MANAGER, HubClient, with_timeout};
 use serde::Deserialize as _;
 
-use crate::arguments::{FreezeArguments, UnfreezeArguments};
+use crate::arguments::parse_dns_label;
 use crate::output::{align_columns, sanitize_line};
 use crate::time::format_relative;
+
+/// Stop all rollouts from starting updates on some or all clusters
+///
+/// Takes effect at once, also for updates that an unreachable cluster has not received yet. Updates in progress,
+/// rollbacks and drift repair continue.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  # Freeze the production clusters until further notice
+  kubectl clusterrollout freeze -l env=prod --reason=INC-1234
+
+  # Freeze one namespace everywhere for two hours, except for expedited fixes
+  kubectl clusterrollout freeze --all -n shop --for=2h --allow-expedite --reason=INC-1234
+
+  # List the freezes
+  kubectl clusterrollout freeze --list")]
+#[command(group(ArgGroup::new("target").required(true).args(["selector", "all", "list"])))]
+pub(crate) struct FreezeArguments {
+    /// Select clusters by label. Supports KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY and !KEY, separated by
+    /// commas
+    #[arg(short = 'l', long, value_parser = parse_selector)]
+    pub selector: Option<ClusterSelector>,
+    /// Freeze all clusters
+    #[arg(long)]
+    pub all: bool,
+    /// Freeze only rollouts that change one of these comma-separated namespaces, or a cluster-scoped object
+    #[arg(short, long, alias = "namespace", value_delimiter = ',', value_parser = parse_dns_label)]
+    pub namespaces: Vec<String>,
+    /// The reason, which is shown on the dashboard and in the status of waiting rollouts. At most 256 characters
+    #[arg(long, required_unless_present = "list", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub reason: Option<String>,
+    /// End the freeze after this time, such as 90m, 12h or 7d
+    #[arg(long = "for", conflicts_with = "until")]
+    pub duration: Option<Seconds>,
+    /// End the freeze at this time, in RFC 3339 format with a time zone offset
+    #[arg(long, value_name = "TIME", value_parser = parse_end)]
+    pub until: Option<jiff::Timestamp>,
+    /// Let expedited runs pass this freeze
+    #[arg(long)]
+    pub allow_expedite: bool,
+    /// List the freezes instead of creating one
+    #[arg(long, conflicts_with_all = ["namespaces", "reason", "duration", "until", "allow_expedite"])]
+    pub list: bool,
+}
+
+/// End freezes. Never deletes another policy
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  # End one freeze
+  kubectl clusterrollout unfreeze freeze-x7k2p
+
+  # End the freezes that were created with this selector
+  kubectl clusterrollout unfreeze -l env=prod")]
+#[group(required = true, multiple = false)]
+pub(crate) struct UnfreezeArguments {
+    /// Names of the freezes
+    pub names: Vec<String>,
+    /// End the freezes that have exactly this cluster selector
+    #[arg(short = 'l', long, value_parser = parse_selector)]
+    pub selector: Option<ClusterSelector>,
+    /// End all freezes
+    #[arg(long)]
+    pub all: bool,
+}
+
+fn parse_end(text: &str) -> Result<jiff::Timestamp, &'static str> {
+    text.parse()
+        .map_err(|_| "use a time such as 2030-01-07T09:00:00Z or 2030-01-07T10:00+01:00, or a duration with --for")
+}
 
 /// Creates a freeze, or lists the freezes.
 pub(crate) async fn freeze(hub: &HubClient, arguments: &FreezeArguments) -> Result<()> {

@@ -6,6 +6,8 @@ mod pipeline;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use clap::{Args, ValueEnum};
+use clap_complete::engine::ArgValueCandidates;
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, PodCanaryStatus, Revision};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -15,8 +17,9 @@ use rollout_client::revision::version_in_status;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::arguments::{Connection, ControllerOptions, Format, GetArguments, ListFormat};
+use crate::arguments::{Connection, ControllerOptions, Format, parse_image_text, parse_rollout_name, rollout_names};
 use crate::controller::{StageTotals, get_workloads, search_images};
+use crate::namespaces::Namespaces;
 use crate::output::{fit_columns, print, print_sanitized, rollback_window_end, sanitize_line};
 use crate::port_forward::connect_to_controller;
 use crate::time::format_age;
@@ -47,6 +50,62 @@ const OPTIONAL_COLUMNS: [&str; 7] =
     ["VERSION", "STAGE", "CANARY", "QUEUED", "ROLLBACK-WINDOW", "EXPEDITED-BY", "MESSAGE"];
 /// Omitted in this order from a table that does not fit the terminal, except with `-o wide`.
 const LOW_PRIORITY_COLUMNS: &[&str] = &["RUN", "WEIGHT", "AGE", "ROLLBACK-WINDOW", "CANARY", "QUEUED", "STEP", "STAGE"];
+
+/// Display one or many rollouts
+#[derive(Debug, Args)]
+#[command(visible_alias = "list")]
+#[command(after_help = "Examples:
+  # List all rollouts
+  kubectl clusterrollout get
+
+  # Show the workloads of the rollout checkout, the version in each stage, and the revisions that wait
+  kubectl clusterrollout get checkout
+
+  # List the rollouts that change the namespace shop
+  kubectl clusterrollout get -n shop
+
+  # List all rollouts with what each is waiting for
+  kubectl clusterrollout get -o wide
+
+  # Find the rollouts that have an image, and the clusters that run it
+  kubectl clusterrollout get --image envoy:v1.31")]
+pub(crate) struct GetArguments {
+    /// Names of the rollouts. If omitted, all rollouts are listed
+    #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name, value_name = "NAME")]
+    pub names: Vec<String>,
+    /// Select rollouts by label, such as team=shop
+    #[arg(short = 'l', long, conflicts_with = "names")]
+    pub selector: Option<String>,
+    #[command(flatten)]
+    pub namespaces: Namespaces,
+    /// List the images that contain this text, and the clusters that run them
+    #[arg(long, value_name = "TEXT", value_parser = parse_image_text)]
+    pub image: Option<String>,
+    /// Watch for changes, as the watch command does
+    #[arg(short, long, conflicts_with = "image")]
+    pub watch: bool,
+    /// List the rollouts of all namespaces, which is the default
+    #[arg(short = 'A', long = "all-namespaces", conflicts_with = "namespaces")]
+    _all_namespaces: bool,
+    #[arg(short, long, value_enum, default_value_t)]
+    pub output: ListFormat,
+    #[command(flatten)]
+    pub controller: ControllerOptions,
+}
+
+/// Output format of `get`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ListFormat {
+    /// Human-readable table
+    #[default]
+    Table,
+    /// Table that also shows the waiting message and who expedited the run
+    Wide,
+    /// Resource names only
+    Name,
+    Json,
+    Yaml,
+}
 
 /// Prints the selected rollouts. A rollout that cannot be read fails the command after the others are printed.
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, options: &GetArguments) -> Result<()> {

@@ -2,7 +2,10 @@
 
 mod pod_canary;
 
+use std::path::PathBuf;
+
 use anyhow::{Context as _, Result, bail, ensure};
+use clap::Args;
 use crds::{RolloutAssignment, WORKLOAD_MANAGER_PREFIX};
 use field_ownership::handover::{KUBECTL_CLIENT, hand_over};
 use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, ObjectMeta, PartialObjectMeta, PostParams};
@@ -11,7 +14,7 @@ use kube::{Api, Client};
 use rollout_client::with_timeout;
 use serde_json::Value;
 
-use crate::arguments::{Connection, HandOverArguments};
+use crate::arguments::{Connection, parse_rollout_name};
 use crate::kubectl::member_connection;
 use crate::output::sanitize_line;
 
@@ -19,6 +22,36 @@ use crate::output::sanitize_line;
 const PAGE_SIZE: u32 = 500;
 /// How often an object is tried whose controller keeps writing its status.
 const MAX_ATTEMPTS: usize = 15;
+
+/// Return the objects of a cluster to Helm and kubectl after its agent was removed
+///
+/// Removes the assignments, labels and field managers of rollouts, and changes no value. An agent does this itself when a
+/// rollout is deleted, and reapplies the objects of a rollout that still exists. Needs permission to list all kinds in the member.
+/// Does not contact the hub.
+///
+/// A workload with a pod canary gets the pod template of its old pods back, and its own strategy. Other objects of the
+/// canary's revision, such as its configuration, are not rolled back.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  # Hand over the objects of all rollouts
+  kubectl clusterrollout hand-over --member-context prod-eu
+
+  # Finish the handover of a rollout that was deleted while the cluster was unreachable
+  kubectl clusterrollout hand-over checkout --member-context prod-eu")]
+pub(crate) struct HandOverArguments {
+    /// Names of the rollouts. Defaults to all
+    #[arg(value_parser = parse_rollout_name)]
+    pub rollouts: Vec<String>,
+    /// Update all pods to the revision of a pod canary, instead of rolling the canary back
+    #[arg(long)]
+    pub promote_canaries: bool,
+    /// The kubeconfig context of the member
+    #[arg(long, value_name = "CONTEXT", required_unless_present = "member_kubeconfig")]
+    pub member_context: Option<String>,
+    /// The kubeconfig file of the member
+    #[arg(long, value_name = "FILE")]
+    pub member_kubeconfig: Option<PathBuf>,
+}
 
 /// A search of all kinds in a cluster. It needs no record of the agent, which may be gone.
 struct Search<'a> {

@@ -1,23 +1,104 @@
 //! `history` and `undo`: lists the runs of a rollout and restores the payload of an earlier one.
 
 use anyhow::{Result, bail};
+use clap::Args;
+use clap_complete::engine::ArgValueCandidates;
 use crds::{Content, FullPayload, RolloutHistory, RunOutcome, RunSummary};
 use jiff::Timestamp;
 use rollout_client::HubClient;
 use rollout_client::revision::version_in_history;
 use rollout_client::undo::{running_ahead_of_spec, select_revision, write_payload};
 
-use crate::arguments::{Format, UndoArguments};
+use super::runs::{self, RunOutput};
+use crate::arguments::{Connection, ControllerOptions, Format, ROLLBACK_COMPARISON, parse_rollout_name, rollout_names};
 use crate::controller;
+use crate::namespaces::Namespaces;
 use crate::output;
+use crate::port_forward::connect_to_controller;
 use crate::time::format_relative;
 
 /// Column headers of the run table.
 const HEADER: [&str; 10] =
     ["RUN", "VERSION", "REVISION", "OUTCOME", "STARTED", "FINISHED", "PAYLOAD", "STRATEGY", "EXPEDITED-BY", "REASON"];
 
+/// View the run history of a rollout
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  # List the recent runs of the rollout checkout, newest first
+  kubectl clusterrollout history checkout
+
+  # View the details of run 3
+  kubectl clusterrollout history checkout --run=3")]
+pub(crate) struct HistoryArguments {
+    /// Name of the rollout. With --all or --run, the rollout may have been deleted
+    #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
+    pub name: String,
+    #[command(flatten)]
+    pub namespaces: Namespaces,
+    /// Show the details of the run with this number, including its events and measurements
+    #[arg(long, value_name = "NUMBER", conflicts_with = "all")]
+    pub run: Option<i64>,
+    /// With --run, also print the queries of failed metrics
+    #[arg(long, requires = "run")]
+    pub verbose: bool,
+    /// List all retained runs, not only those that `undo` can restore
+    #[arg(long)]
+    pub all: bool,
+    #[command(flatten)]
+    pub controller: ControllerOptions,
+    #[arg(short, long, value_enum, default_value_t)]
+    pub output: Format,
+}
+
+/// Restore an earlier revision in the spec
+///
+/// Writes the payload of that revision back into the spec of the rollout: its images, manifests or fields, along with
+/// its variants, overrides, health checks and version. The change is then rolled out like any other.
+///
+/// In a queue or a pipeline, the default is to revert only the newest revision. The earlier runs continue.
+///
+/// Fails if Argo CD or Flux sets the payload from Git. Revert the commit, or use rollback.
+#[derive(Debug, Args)]
+#[command(after_help = format!("{ROLLBACK_COMPARISON}
+
+Examples:
+  # Roll back to the previous accepted revision
+  kubectl clusterrollout undo checkout
+
+  # Roll back to a specific revision
+  kubectl clusterrollout undo checkout --to-revision=ccaf0e5"))]
+pub(crate) struct UndoArguments {
+    /// Name of the rollout
+    #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
+    pub name: String,
+    #[command(flatten)]
+    pub namespaces: Namespaces,
+    #[command(flatten)]
+    pub controller: ControllerOptions,
+    /// The revision to roll back to: its version, or at least 7 characters of its hash. Defaults to the revision that is in
+    /// progress ahead of the spec's, or else to the last accepted one that differs from the spec
+    #[arg(long, value_name = "REVISION")]
+    pub to_revision: Option<String>,
+    /// Allow a quarantined revision. It is rolled out only after a retry
+    #[arg(long, requires = "to_revision")]
+    pub quarantined: bool,
+}
+
+/// Prints one run, all retained runs, or the runs that `undo` can restore.
+pub(crate) async fn run(connection: &Connection, arguments: &HistoryArguments) -> Result<()> {
+    let HistoryArguments { name, output, verbose, .. } = arguments;
+    let address = connect_to_controller(connection, &arguments.controller).await?;
+    match arguments.run {
+        Some(number) => {
+            runs::print_run(&address.url, name, number, RunOutput { format: *output, verbose: *verbose }).await
+        }
+        None if arguments.all => runs::print_all(&address.url, name, *output).await,
+        None => print_history(&address.url, name, *output).await,
+    }
+}
+
 /// Prints the runs, newest first.
-pub(crate) async fn print_history(controller_url: &str, name: &str, format: Format) -> Result<()> {
+async fn print_history(controller_url: &str, name: &str, format: Format) -> Result<()> {
     let history = controller::get_history(controller_url, name).await?;
     match format {
         Format::Table if history.runs.is_empty() => println!("No runs found for rollout {name}."),
@@ -28,7 +109,10 @@ pub(crate) async fn print_history(controller_url: &str, name: &str, format: Form
 }
 
 /// Writes the payload of an earlier revision into the spec.
-pub(crate) async fn undo(hub: &HubClient, controller_url: &str, name: &str, arguments: &UndoArguments) -> Result<()> {
+pub(crate) async fn undo(hub: &HubClient, connection: &Connection, arguments: &UndoArguments) -> Result<()> {
+    let name = &arguments.name;
+    let address = connect_to_controller(connection, &arguments.controller).await?;
+    let controller_url = &address.url;
     let rollout = hub.rollout(name).await?;
     let history = controller::get_history(controller_url, name).await?;
     let (revision, payload) =

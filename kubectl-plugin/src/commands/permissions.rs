@@ -4,9 +4,10 @@ mod directory;
 mod jobs;
 mod values;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use clap::{ArgGroup, Args};
 use crds::{ClusterScopeRolloutSpec, ObjectRef};
 use kube::core::{ApiResource, GroupVersionKind};
 use serde_json::{Value, json};
@@ -14,11 +15,58 @@ use serde_json::{Value, json};
 use self::values::Requirements;
 use super::enroll::{grant_permissions, installation::Installation};
 use super::plan::files::read_objects;
-use crate::arguments::{Connection, Files, PermissionsArguments};
+use crate::arguments::{Connection, Files};
 use crate::input::read_file_or_stdin;
 use crate::kubectl::{kubectl, member_connection};
 use crate::output::sanitize_line;
 use crate::registry::pull_manifests;
+
+/// Print the member chart values that an agent needs to apply the payloads of rollouts
+///
+/// Warns if the values amount to cluster-admin. Pulls artifacts with the credentials in your Docker configuration.
+/// Does not contact the hub.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  # Extend the permissions of the agents that enroll installed, for all rollouts in a directory
+  kubectl clusterrollout permissions -f rollouts/ --contexts prod-eu,prod-us --apply
+
+  # Extend the permissions of an agent that Helm installed
+  kubectl clusterrollout permissions -f rollout.yaml --member-context prod-eu |
+    helm upgrade rollout-member CHART --kube-context prod-eu -n rollout-system --reuse-values -f -
+
+  # Print the values for all rollouts on the hub
+  kubectl get csro -o yaml | kubectl clusterrollout permissions -f -")]
+#[command(group = ArgGroup::new("member").multiple(true).args(["member_context", "member_kubeconfig"]))]
+pub(crate) struct PermissionsArguments {
+    /// File, directory or URL that contains rollouts, or - for stdin. Can be repeated
+    #[arg(short, long, value_name = "FILE", required = true)]
+    pub filename: Vec<String>,
+    /// Also read the subdirectories of -f, or with --recursive=false, skip them. Required if one has rollouts
+    #[arg(short = 'R', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub recursive: Option<bool>,
+    /// File with existing chart values, which the output includes
+    #[arg(long, value_name = "FILE", conflicts_with = "member")]
+    pub values: Option<String>,
+    /// Kubeconfig context of a member cluster, whose current permissions the output includes. With --apply, several
+    /// comma-separated contexts
+    #[arg(long, visible_alias = "contexts", value_name = "CONTEXT", value_delimiter = ',', value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub member_context: Vec<String>,
+    /// Path to the member cluster's kubeconfig file, if different from the hub's
+    #[arg(long, value_name = "FILE")]
+    pub member_kubeconfig: Option<PathBuf>,
+    /// Grant the permissions instead of printing them. Only for a cluster that enroll set up
+    #[arg(long, requires = "member", conflicts_with_all = ["values", "agentless"])]
+    pub apply: bool,
+    /// Print values for the remote agents in the hub chart
+    #[arg(long, conflicts_with = "member")]
+    pub agentless: bool,
+    /// Pull artifacts over HTTP instead of HTTPS
+    #[arg(long)]
+    pub plain_http: bool,
+    /// PEM file with additional CA certificates for the registry
+    #[arg(long, value_name = "FILE", conflicts_with = "plain_http")]
+    pub ca_file: Option<PathBuf>,
+}
 
 pub(crate) async fn run(connection: &Connection, arguments: &PermissionsArguments) -> Result<()> {
     let PermissionsArguments { member_context: contexts, member_kubeconfig, .. } = arguments;

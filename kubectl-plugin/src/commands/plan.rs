@@ -8,19 +8,55 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use anyhow::{Result, ensure};
+use clap::{ArgGroup, Args};
+use clap_complete::engine::ArgValueCandidates;
 use crds::{PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric, PlannedStep, Seconds};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_client::run::format_step;
 
-use crate::arguments::{Connection, ControllerOptions, Format, PlanArguments};
+use crate::arguments::{APPLY_FLAGS, Connection, ControllerOptions, Files, Format, parse_rollout_name, rollout_names};
 use crate::commands::plan::files::AppliedObjects;
 use crate::controller;
+use crate::namespaces::Namespaces;
 use crate::output::{self, align_columns, format_names, wrap};
 use crate::port_forward::{connect_to_controller, forward_to_pod};
 
 /// Maximum length of a variable's value in the table. JSON output has the whole value.
 const MAX_VALUE_CHARS: usize = 80;
+
+/// Preview a rollout without applying it
+///
+/// Exits with 1 if a rollout is invalid, or would hold until an edit, a retry, a resume or a permission for an agent.
+/// Approvals, deployment windows, freezes, outages and spec.paused do not change the exit code.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  # Show the steps and gates of the rollout in rollout.yaml
+  kubectl clusterrollout plan -f rollout.yaml
+
+  # Also show the queries of each gate
+  kubectl clusterrollout plan -f rollout.yaml --verbose")]
+#[command(group(ArgGroup::new("input").required(true).args(["name", "filename", "kustomize"])))]
+#[command(mut_arg("namespaces", |flag| flag.conflicts_with_all(["filename", "kustomize"])))]
+pub(crate) struct PlanArguments {
+    /// Name of an existing rollout, such as one that was created paused
+    #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name, conflicts_with_all = APPLY_FLAGS)]
+    pub name: Option<String>,
+    #[command(flatten)]
+    pub namespaces: Namespaces,
+    #[command(flatten)]
+    pub files: Files,
+    /// Show what would change on each group of clusters. Requires the deploy verb on the payload's namespaces
+    #[arg(long)]
+    pub diff: bool,
+    /// Also print the queries of each gate
+    #[arg(short, long)]
+    pub verbose: bool,
+    #[command(flatten)]
+    pub controller: ControllerOptions,
+    #[arg(short, long, value_enum, default_value_t)]
+    pub output: Format,
+}
 
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &PlanArguments) -> Result<()> {
     let AppliedObjects { rollouts, members, templates, strategies, policies, mut errors, .. } = match &arguments.name {

@@ -1,6 +1,8 @@
 //! `rebind`: resolves a member whose agent reaches another cluster, or the cluster of another member.
 
 use anyhow::{Context as _, Result, bail, ensure};
+use clap::Args;
+use clap_complete::engine::ArgValueCandidates;
 use crds::{BINDING_ANNOTATION, BOUND_CONDITION, Binding, BindingMode, MemberCluster};
 use jiff::Timestamp;
 use kube::api::{Patch, PatchParams};
@@ -8,8 +10,41 @@ use kube::{Api, ResourceExt as _};
 use rollout_client::{FIELD_MANAGER, HubClient, with_timeout};
 use serde_json::json;
 
-use crate::arguments::RebindArguments;
+use crate::arguments::member_names;
 use crate::output::sanitize_line;
+
+/// Resolve a member whose agent reaches another cluster, or the same cluster as another member
+///
+/// A member is bound to the UID of its cluster's kube-system namespace. Rebinding discards the previous states and
+/// reports of the old cluster, and the new cluster gets the accepted revision of each rollout. For a member that needs
+/// no resolution, prints the cluster ID and changes nothing.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  # Accept the cluster that was rebuilt under the name prod-eu
+  kubectl clusterrollout rebind prod-eu
+
+  # Declare that store-20, which was cloned from another member's disk, is a cluster of its own
+  kubectl clusterrollout rebind store-20 --distinct
+
+  # Leave a second name for the same cluster out of all rollouts
+  kubectl clusterrollout rebind shop-node-1 --ignore")]
+pub(crate) struct RebindArguments {
+    /// Name of the member cluster
+    #[arg(add = ArgValueCandidates::new(member_names))]
+    pub name: String,
+    /// The ID of the new cluster. Defaults to the ID that the agent reports (status.observedClusterID)
+    #[arg(long, value_name = "UID", conflicts_with_all = ["ignore", "unbound"])]
+    pub cluster_id: Option<String>,
+    /// Declare the cluster to be a clone that differs from other members with the same ID
+    #[arg(long)]
+    pub distinct: bool,
+    /// Leave the member out of all rollouts for as long as it is a duplicate
+    #[arg(long, conflicts_with_all = ["distinct", "unbound"])]
+    pub ignore: bool,
+    /// Remove the binding, so that the member works although its agent cannot read the ID
+    #[arg(long)]
+    pub unbound: bool,
+}
 
 /// Writes the new binding to the member's annotation, from which the controller takes it.
 pub(crate) async fn run(hub: &HubClient, arguments: &RebindArguments) -> Result<()> {

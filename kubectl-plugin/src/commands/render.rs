@@ -1,5 +1,6 @@
 //! `render`: turns a chart, an overlay or a directory into a rollout, without connecting to the hub.
 
+pub(super) mod arguments;
 mod chart;
 mod check;
 mod directory;
@@ -24,7 +25,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use crds::{Artifact, COMMIT_ANNOTATION, Manifest, SOURCE_ANNOTATION, Scopes, VERSION_ANNOTATION};
 use serde_json::{Value, json};
 
-use crate::arguments::{RenderArguments, RenderSource, TargetOptions};
+pub(crate) use self::arguments::RenderArguments;
+use self::arguments::{RenderSource, TargetOptions};
 use crate::input::read_file;
 use crate::registry::configure_registry;
 use gate::Workloads;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail, ensure};
+use clap::{Args, Subcommand};
+use clap_complete::engine::ArgValueCandidates;
 use crds::{COMMIT_ANNOTATION, ClusterScopeRollout, VERSION_ANNOTATION};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
@@ -10,18 +12,56 @@ use rollout_client::revision::spec_revision;
 use rollout_client::undo::write_spec;
 use serde_json::json;
 
+use crate::arguments::{parse_label, parse_rollout_name, rollout_names};
+use crate::namespaces::Namespaces;
+
 /// The container name that stands for all containers in the spec.
 const ALL_CONTAINERS: &str = "*";
 
-/// Sets the images, given as pairs of container and image, and prints how to wait for the revision.
-pub(crate) async fn run(
-    hub: &HubClient,
-    name: &str,
-    requested: Vec<(String, String)>,
-    keeps_overrides: bool,
-) -> Result<()> {
+/// The subcommands of `set`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum SetCommand {
+    Image(SetImageArguments),
+}
+
+/// Update the container images of a rollout, which starts a new run
+///
+/// Changes spec.workload.images, and removes the version, commit and change-cause annotations of the previous revision.
+/// If a GitOps tool applies the rollout, change the file in Git instead.
+#[derive(Debug, Args)]
+#[allow(clippy::doc_markdown)] // This is help text, not Markdown.
+#[command(after_help = "Examples:
+  # Release v2 of the container app, and wait for the result
+  kubectl clusterrollout set image checkout app=registry.example.com/checkout:v2
+  kubectl clusterrollout status checkout
+
+  # Set the image of every container that the rollout lists
+  kubectl clusterrollout set image checkout '*=registry.example.com/checkout:v2'")]
+pub(crate) struct SetImageArguments {
+    /// Name of the rollout
+    #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
+    pub name: String,
+    #[command(flatten)]
+    pub namespaces: Namespaces,
+    /// A container in spec.workload.images, or * for all of them, and its new image
+    #[arg(required = true, value_name = "CONTAINER=IMAGE", value_parser = parse_image)]
+    pub images: Vec<(String, String)>,
+    /// Release although spec.overrides gives some clusters another image for one of these containers. Those clusters
+    /// keep that image
+    #[arg(long)]
+    pub keep_overrides: bool,
+}
+
+fn parse_image(text: &str) -> Result<(String, String), &'static str> {
+    let parsed = parse_label(text).ok().filter(|(_, image)| !image.is_empty());
+    parsed.ok_or("must be in the form CONTAINER=IMAGE")
+}
+
+/// Sets the images, and prints how to wait for the revision.
+pub(crate) async fn run(hub: &HubClient, arguments: &SetImageArguments) -> Result<()> {
+    let name = &arguments.name;
     let rollout = hub.rollout(name).await?;
-    let images = resolve_images(&rollout, &requested.into_iter().collect())?;
+    let images = resolve_images(&rollout, &arguments.images.iter().cloned().collect())?;
     let mut updated = rollout.clone();
     if let Some(workload) = &mut updated.spec.workload {
         for (container, image) in &images {
@@ -29,7 +69,7 @@ pub(crate) async fn run(
             reject_bare_tag(image, &current.unwrap_or_default())?;
         }
     }
-    if !keeps_overrides {
+    if !arguments.keep_overrides {
         reject_overridden(&rollout, &images)?;
     }
     if updated.spec == rollout.spec {

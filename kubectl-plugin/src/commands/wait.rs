@@ -1,5 +1,6 @@
 //! `wait`: waits for a revision or one of its stages, and reports the outcome as an exit code.
 
+mod arguments;
 mod files;
 mod last_apply;
 mod progress;
@@ -18,9 +19,10 @@ use rollout_client::HubClient;
 use rollout_client::revision::{format_revision, resolve, spec_revision};
 use tokio::time::Instant;
 
-use crate::arguments::WaitLimits;
+pub(crate) use self::arguments::WaitArguments;
+use self::arguments::WaitLimits;
+use crate::arguments::Connection;
 use crate::commands::watch::{RolloutEvent, RolloutWatcher};
-pub(crate) use files::run_for_files;
 use progress::Progress;
 use report::{WaitReport, describe_outcome, print_table};
 
@@ -70,8 +72,13 @@ struct Target<'a> {
 }
 
 /// Prints changes until the revision or stage has an outcome, and returns the matching exit code.
-pub(crate) async fn run(hub: &HubClient, name: &str, revision: Option<&str>, limits: &WaitLimits) -> Result<ExitCode> {
-    let target = Target { requested: revision, stage: limits.stage.as_deref(), ..Target::default() };
+pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &WaitArguments) -> Result<ExitCode> {
+    let limits = &arguments.limits;
+    let Some(name) = &arguments.name else {
+        return files::run_for_files(hub, connection, &arguments.files, limits).await;
+    };
+    let target =
+        Target { requested: arguments.revision.as_deref(), stage: limits.stage.as_deref(), ..Target::default() };
     let outcome = wait_for_target(hub, name, target, limits, Instant::now()).await?;
     Ok(print_table(&[outcome]))
 }

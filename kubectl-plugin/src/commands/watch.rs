@@ -8,6 +8,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::Result;
+use clap::Args;
+use clap_complete::engine::ArgValueCandidates;
 use crds::ClusterScopeRollout;
 use futures::{Stream, StreamExt as _};
 use jiff::Timestamp;
@@ -19,14 +21,29 @@ use rollout_client::HubClient;
 use rollout_client::run::{format_run, format_step};
 use terminal_size::{Height, Width, terminal_size};
 
-use crate::arguments::{Format, Namespaces};
+use crate::arguments::{Format, parse_rollout_name, rollout_names};
 use crate::commands::watch::tree::Style;
+use crate::namespaces::Namespaces;
 use crate::output;
 
 /// Interval between redraws when only ages change.
 const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 /// Default terminal width and height.
 const DEFAULT_SIZE: (usize, usize) = (120, 40);
+
+/// Watch the status of one or many rollouts (Ctrl-C to stop)
+///
+/// On a terminal, shows a live tree of the stages and steps. Otherwise, prints one line per status change.
+#[derive(Debug, Args)]
+pub(crate) struct WatchArguments {
+    /// Name of the rollout. If omitted, all rollouts are watched
+    #[arg(add = ArgValueCandidates::new(rollout_names), value_parser = parse_rollout_name)]
+    pub name: Option<String>,
+    #[command(flatten)]
+    pub namespaces: Namespaces,
+    #[arg(short, long, value_enum, default_value_t)]
+    pub output: Format,
+}
 
 /// A change to a watched rollout.
 pub(super) enum RolloutEvent {

@@ -8,8 +8,8 @@ use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 
+use super::arguments::AdoptArguments;
 use super::live::{Copies, WorkloadKey};
-use crate::arguments::AdoptArguments;
 
 /// What the choice for each workload depends on.
 pub(super) struct Fleet<'a> {
@@ -150,7 +150,7 @@ mod tests {
     use crds::WorkloadKind;
 
     use super::*;
-    use crate::arguments::{Arguments, Command};
+    use crate::cli::{Arguments, Command};
 
     /// Chooses for the Deployment `cart`, which the first of the three clusters `c0` to `c2` run with these images.
     fn choose(

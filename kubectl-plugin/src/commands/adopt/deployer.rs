@@ -6,7 +6,8 @@ use field_ownership::handover::{LAST_APPLIED, helm_release, is_from_rollout};
 use field_ownership::{entry_string, managed_entries};
 use serde_json::Value;
 
-use crate::arguments::{AdoptArguments, TargetOptions};
+use super::arguments::AdoptArguments;
+use crate::commands::render::arguments::TargetOptions;
 use crate::output::{format_names, sanitize_line};
 
 /// The tool that deploys the whole manifest of a workload.
@@ -124,7 +125,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::arguments::{Arguments, Command};
+    use crate::cli::{Arguments, Command};
 
     fn helm(release: &str) -> Deployer {
         Deployer::Helm { namespace: "shop".to_owned(), release: release.to_owned() }

@@ -11,7 +11,8 @@ use kube::api::ObjectMeta;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::arguments::{AdoptArguments, Connection};
+use super::arguments::AdoptArguments;
+use crate::arguments::Connection;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, derive_name, kubectl, list_contexts, member_connection};
 
 /// The number of clusters that are read at once. Each takes a kubectl process.

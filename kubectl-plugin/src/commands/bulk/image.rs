@@ -10,14 +10,15 @@ use rollout_client::HubClient;
 use rollout_client::action::ActionRequest;
 use rollout_client::revision::format_revision;
 
+use super::arguments::Selection;
 use super::plan::{Effect, Operation, find_predecessor};
 use super::{execute, fetch_selected, plan_each, select_names};
-use crate::arguments::{RequiredReason, Selection};
+use crate::commands::action::RequiredReason;
 use crate::commands::get::images::{affected_rollouts, list_gaps, select_rollouts};
 use crate::controller::{get_history, search_images};
 
 /// Rolls back the selected rollouts with an image that contains `text`. An empty selection searches all rollouts.
-pub(crate) async fn roll_back_image(
+pub(super) async fn roll_back_image(
     hub: &HubClient,
     controller_url: &str,
     selection: &Selection,

@@ -13,7 +13,7 @@ use rollout_client::action::{ActionRequest, fetch_rollout, is_observed, outcome}
 use rollout_client::revision::{format_revision, spec_revision, version_in_status};
 use rollout_client::{HubClient, pause, run, with_timeout};
 
-use crate::arguments::WaitOptions;
+use crate::commands::action::WaitOptions;
 
 /// What the user has asked for.
 #[derive(Clone, Copy)]

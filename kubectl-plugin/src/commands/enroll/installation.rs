@@ -8,9 +8,10 @@ use crds::permissions::ManifestRules;
 use crds::{ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE};
 use serde_json::{Value, json};
 
+use super::arguments::{EnrollArguments, Preset};
 use super::chart;
 use super::preset::Permissions;
-use crate::arguments::{Connection, EnrollArguments, Preset};
+use crate::arguments::Connection;
 use crate::discovery::DEFAULT_NAMESPACE;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
 

@@ -8,7 +8,7 @@ use crds::{ENROLLMENT_NAMESPACE, HUB_AGENT_NAMESPACE, REMOTE_AGENT_NAMESPACE};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::arguments::{EnrollArguments, Preset};
+use super::arguments::{EnrollArguments, Preset};
 use crate::discovery::DEFAULT_NAMESPACE;
 
 /// The namespaces that no value opens.

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 
 use anyhow::{Result, bail, ensure};
 
-use crate::arguments::{Connection, EnrollArguments};
+use super::arguments::EnrollArguments;
+use crate::arguments::Connection;
 use crate::kubectl::{derive_name, list_contexts, member_connection};
 
 /// A cluster to enroll.

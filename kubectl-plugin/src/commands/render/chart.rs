@@ -13,9 +13,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::process::Command;
 
+use super::arguments::RenderSource;
 use super::record::remove_credentials;
 use super::source::{run_tool, select_flags};
-use crate::arguments::RenderSource;
 
 /// The flags of `helm template` that `helm show` and `helm pull` need to find the same chart.
 pub(super) const DOWNLOAD_FLAGS: [&str; 12] = [

@@ -9,10 +9,10 @@ use crds::deletion::{
 use crds::{Manifest, MeasuredWorkload, ObjectRef, VARIANTS_ANNOTATION, WORKLOADS_ANNOTATION};
 use serde_json::{Value, json};
 
+use super::arguments::{RenderSource, VariantSource};
 use super::chart::{self, RemoteChart};
 use super::source::{is_helm_hook, render_chart, split_flags};
 use super::{namespaces, null_values, values, variants};
-use crate::arguments::{RenderSource, VariantSource};
 
 /// The patch that keeps the volume claims of a `StatefulSet` when its replicas decrease. It does not restart the pods.
 const RETAIN_CLAIMS_PATCH: &str = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: any}\n\

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 
-use crate::arguments::VariantSource;
+use super::arguments::VariantSource;
 use crate::input::read_file;
 
 /// Returns the recorded values files, followed by the given ones. `is_same` compares two locations.

@@ -7,9 +7,9 @@ use anyhow::{Context as _, Result, ensure};
 use crds::{Manifest, yaml};
 use serde_json::{Map, Value, json};
 
+use super::arguments::RenderSource;
 use super::lists;
 use super::tool_flags::{self, ToolFlag, find_required_key, parse_set};
-use crate::arguments::RenderSource;
 
 /// The annotation that has a [`RenderSource`] as YAML. Only the plugin reads it.
 pub(super) const ANNOTATION: &str = "rollout.example.com/render";

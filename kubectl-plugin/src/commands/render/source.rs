@@ -9,9 +9,9 @@ use crds::Manifest;
 use serde_json::Value;
 use tokio::process::Command;
 
+use super::arguments::RenderSource;
 use super::directory;
 use super::record::remove_credentials;
-use crate::arguments::RenderSource;
 
 /// Kinds that charts test for and that every supported cluster serves. Unlike `helm install`, `helm template` lists no
 /// kinds in `.Capabilities`, so a chart would fall back to a removed API version such as `policy/v1beta1`.

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use crds::{ClusterSelector, IntOrPercent, Seconds, SelectorOperator, SelectorRequirement, parse_selector};
 use serde_json::{Value, json};
 
-use crate::arguments::TargetOptions;
+use super::arguments::TargetOptions;
 
 /// The pause of a step, or the soak of a stage without steps, if no flag sets one.
 const DEFAULT_PAUSE: Seconds = Seconds(300);

@@ -5,8 +5,8 @@ use crds::{BundleError, Manifest, ManifestBundle, Manifests, PatchTarget, Secret
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use super::arguments::RenderSource;
 use super::strings;
-use crate::arguments::RenderSource;
 
 /// `kubectl apply` copies the rollout into an annotation. All annotations share 256 KiB, of which this leaves 4 KiB.
 const MAX_LAST_APPLIED_BYTES: usize = 252 * 1024;

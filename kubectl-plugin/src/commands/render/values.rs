@@ -6,8 +6,8 @@ use k8s_openapi::ByteString;
 use serde::Deserialize as _;
 use serde_json::Value;
 
+use super::arguments::RenderSource;
 use super::source::{render_chart, select_flags};
-use crate::arguments::RenderSource;
 
 /// The flags of Helm that supply values.
 pub(super) const FLAGS: [&str; 7] =

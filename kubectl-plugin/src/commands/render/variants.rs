@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow, ensure};
 use crds::{Manifest, ObjectRef, VARIANTS_ANNOTATION, Variant, parse_selector};
 
-use crate::arguments::{RenderSource, VariantSource};
+use super::arguments::{RenderSource, VariantSource};
 
 /// Validates the variants of a source, and returns them as in the spec.
 pub(super) fn build_variants(source: &RenderSource) -> Result<Vec<Variant>> {

@@ -12,14 +12,15 @@ use rollout_client::HubClient;
 use rollout_client::revision::{format_revision, spec_revision};
 use tokio::time::Instant;
 
+use super::arguments::WaitLimits;
 use super::report::{EXIT_FAILED, EXIT_HELD, WaitReport, print_table};
 use super::unblocked::find_unblocked;
 use super::{Target, last_apply, wait_for_target};
-use crate::arguments::{Connection, Files, WaitLimits};
+use crate::arguments::{Connection, Files};
 use crate::commands::plan::files::read_files;
 
 /// Waits for the revisions of the rollouts in the files, except those that the apply has neither changed nor unblocked.
-pub(crate) async fn run_for_files(
+pub(super) async fn run_for_files(
     hub: &HubClient,
     connection: &Connection,
     files: &Files,

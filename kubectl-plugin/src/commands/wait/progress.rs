@@ -6,7 +6,7 @@ use rollout_client::action::is_observed;
 use rollout_client::revision::{format_revision, spec_revision};
 use rollout_client::run::format_step;
 
-use crate::arguments::WaitLimits;
+use super::arguments::WaitLimits;
 use crate::output::sanitize_line;
 
 /// What has been printed about one rollout.

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
+use super::arguments::WaitLimits;
 use super::{Target, WaitResult};
-use crate::arguments::WaitLimits;
 use crate::commands::action::EXIT_TIMEOUT;
 use crate::output::{align_columns, sanitize_line};
 
