@@ -13,7 +13,7 @@ use kube::core::{ApiResource, GroupVersionKind};
 use serde_json::{Value, json};
 
 use self::values::Requirements;
-use super::enroll::{grant_permissions, installation::Installation};
+use super::enroll::{grants::grant_permissions, installation::Installation};
 use super::plan::files::read_objects;
 use crate::arguments::{Connection, Files};
 use crate::input::read_file_or_stdin;

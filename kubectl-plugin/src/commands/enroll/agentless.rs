@@ -17,9 +17,9 @@ use kube::api::{Patch, PatchParams};
 use rollout_client::{FIELD_MANAGER, HubClient, with_timeout};
 use serde_json::{Value, json};
 
+use super::agent::apply_manifests;
 use super::takeover::{NameHolder, check_secret};
 use crate::arguments::Connection;
-use crate::commands::enroll::apply_manifests;
 use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
 
 /// Names of the agent's `ServiceAccount` and of its token Secret.
