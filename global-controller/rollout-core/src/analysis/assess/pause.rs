@@ -29,7 +29,7 @@ pub(crate) enum Outcome<'a> {
 pub(crate) struct PauseReport<'a> {
     /// `Pass` lets the step advance. Measuring continues while this is `None`. Never `Fail`.
     pub verdict: Option<Verdict>,
-    pub grounds: Grounds<'a>,
+    pub basis: Basis<'a>,
     /// The queries and evaluation time of the deciding series, if that series did not pass.
     pub queries: QueryEvidence,
     /// Whether the gate cannot pass until a user retries, because a check has ended without evidence.
@@ -43,7 +43,7 @@ pub(crate) struct PauseReport<'a> {
 }
 
 /// The evidence for the verdict of a pause.
-pub(crate) enum Grounds<'a> {
+pub(crate) enum Basis<'a> {
     /// No updated member can be measured.
     NoMembers,
     /// No user has asked for a metric, and there are no requests (rule 96).
@@ -104,7 +104,7 @@ impl<'a> PauseReport<'a> {
 
     /// Replaces the verdict with that of one series.
     fn decided_by(self, series: &Series<'a>, verdict: Option<Verdict>) -> Self {
-        Self { verdict, grounds: Grounds::Series(Box::new(series.clone())), queries: series.query_evidence(), ..self }
+        Self { verdict, basis: Basis::Series(Box::new(series.clone())), queries: series.query_evidence(), ..self }
     }
 }
 
@@ -144,7 +144,7 @@ fn assess_pause<'a>(gate: &Assessment<'a>, pause: &Stage<'a>) -> PauseReport<'a>
     // A missing watchdog or an older alert only withholds a pass. It must not replace the verdict of a metric.
     let may_pass = active.is_expired(inputs.now) && report.verdict.is_none_or(|verdict| verdict == Verdict::Pass);
     if may_pass && let Some(doubt) = find_alert_doubt(active, state, inputs) {
-        return PauseReport { verdict: Some(doubt.verdict()), grounds: Grounds::Alerts(doubt), ..report };
+        return PauseReport { verdict: Some(doubt.verdict()), basis: Basis::Alerts(doubt), ..report };
     }
     if report.passes()
         && let Some(series) = find_undecided_in_earlier_stage(gate, active.stage)
@@ -161,7 +161,7 @@ fn assess_series<'a>(gate: &Assessment<'a>, pause: &Stage<'a>) -> PauseReport<'a
     let is_expired = active.is_expired(now);
     let report = PauseReport {
         verdict: None,
-        grounds: Grounds::NoMembers,
+        basis: Basis::NoMembers,
         queries: QueryEvidence::default(),
         needs_retry: false,
         is_blind: pause.judged().iter().any(Series::is_blind),
@@ -169,8 +169,8 @@ fn assess_series<'a>(gate: &Assessment<'a>, pause: &Stage<'a>) -> PauseReport<'a
         grace_ends_at: active.grace_ends_at(),
     };
     if pause.judged().is_empty() {
-        let (verdict, grounds) = assess_without_series(active, gate.state, gate.inputs);
-        return PauseReport { verdict: is_expired.then_some(verdict), grounds, ..report };
+        let (verdict, basis) = assess_without_series(active, gate.state, gate.inputs);
+        return PauseReport { verdict: is_expired.then_some(verdict), basis, ..report };
     }
     if let Some(series) = pause.judged().iter().find(|series| series.needs_retry()) {
         return PauseReport { needs_retry: true, ..report }.decided_by(series, Some(Verdict::Inconclusive));
@@ -190,31 +190,27 @@ fn assess_series<'a>(gate: &Assessment<'a>, pause: &Stage<'a>) -> PauseReport<'a
     }
     if let Some(&series) = awaited.iter().find(|series| !series.is_complete(active, now)) {
         let required = series.metric.required_measurements(active.run.pause_seconds());
-        let grounds = Grounds::Incomplete { series: Box::new(series.clone()), required };
-        return PauseReport { grounds, queries: series.query_evidence(), ..report };
+        let basis = Basis::Incomplete { series: Box::new(series.clone()), required };
+        return PauseReport { basis, queries: series.query_evidence(), ..report };
     }
-    let grounds = Grounds::Passed(summarize_pass(active, &awaited, &left));
-    PauseReport { verdict: is_expired.then_some(Verdict::Pass), grounds, ..report }
+    let basis = Basis::Passed(summarize_pass(active, &awaited, &left));
+    PauseReport { verdict: is_expired.then_some(Verdict::Pass), basis, ..report }
 }
 
 /// Returns the verdict at the end of a pause that has no series to judge.
-fn assess_without_series<'a>(
-    active: &AnalysisRun<'_>,
-    state: &RolloutState,
-    inputs: &Inputs,
-) -> (Verdict, Grounds<'a>) {
+fn assess_without_series<'a>(active: &AnalysisRun<'_>, state: &RolloutState, inputs: &Inputs) -> (Verdict, Basis<'a>) {
     if !active.gate.metrics.iter().all(|metric| metric.is_implied) {
         let is_waived = is_waived(active, state, inputs);
-        return if is_waived { (Verdict::Pass, Grounds::Waived) } else { (Verdict::NoData, Grounds::NoMembers) };
+        return if is_waived { (Verdict::Pass, Basis::Waived) } else { (Verdict::NoData, Basis::NoMembers) };
     }
     if active.gate.alerts.is_empty() {
-        (Verdict::Pass, Grounds::NoRequests)
+        (Verdict::Pass, Basis::NoRequests)
     } else if active.measurable_members(state, inputs).is_empty() {
-        (Verdict::NoData, Grounds::NoMembers)
+        (Verdict::NoData, Basis::NoMembers)
     } else if has_alert_evidence(active, inputs) {
-        (Verdict::Pass, Grounds::NoAlertFires)
+        (Verdict::Pass, Basis::NoAlertFires)
     } else {
-        (Verdict::NoData, Grounds::NoAlertEver)
+        (Verdict::NoData, Basis::NoAlertEver)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::alerts::{NO_ALERT_FIRES, describe_doubt, describe_firing};
 use super::series::{describe_failed_series, describe_progress, describe_series, format_workload};
 use crate::analysis::assess::failure::Failure;
-use crate::analysis::assess::pause::{Grounds, Outcome, PauseReport};
+use crate::analysis::assess::pause::{Basis, Outcome, PauseReport};
 use crate::analysis::assess::report::RecheckResult;
 use crate::analysis::assess::rollback::{Rejection, Retries};
 use crate::analysis::assess::spreading::Spreading;
@@ -31,20 +31,20 @@ pub(crate) fn describe_failure(failure: &Failure<'_>) -> String {
 }
 
 pub(crate) fn describe_pause(pause: &PauseReport<'_>) -> String {
-    match &pause.grounds {
-        Grounds::NoMembers => "no updated cluster is healthy, reachable and scaled above zero".to_owned(),
-        Grounds::NoRequests => "no requests to measure".to_owned(),
-        Grounds::Waived => "no updated cluster has requests, which a user has accepted".to_owned(),
-        Grounds::NoAlertFires => NO_ALERT_FIRES.to_owned(),
-        Grounds::NoAlertEver => {
+    match &pause.basis {
+        Basis::NoMembers => "no updated cluster is healthy, reachable and scaled above zero".to_owned(),
+        Basis::NoRequests => "no requests to measure".to_owned(),
+        Basis::Waived => "no updated cluster has requests, which a user has accepted".to_owned(),
+        Basis::NoAlertFires => NO_ALERT_FIRES.to_owned(),
+        Basis::NoAlertEver => {
             "the controller has never received an alert, so their absence shows nothing; route the Watchdog \
              alert to its webhook"
                 .to_owned()
         }
-        Grounds::Alerts(doubt) => describe_doubt(doubt),
-        Grounds::Series(series) => describe_series(series),
-        Grounds::Incomplete { series, required } => describe_progress(series, *required),
-        Grounds::Passed(summary) => describe_pass(summary),
+        Basis::Alerts(doubt) => describe_doubt(doubt),
+        Basis::Series(series) => describe_series(series),
+        Basis::Incomplete { series, required } => describe_progress(series, *required),
+        Basis::Passed(summary) => describe_pass(summary),
     }
 }
 
