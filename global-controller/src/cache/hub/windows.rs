@@ -9,7 +9,6 @@ use std::ops::Range;
 use crds::{DeploymentWindow, MAX_DURATION_SECONDS, WindowKind};
 use croner::parser::{CronParser, Seconds};
 use croner::{CronPattern, Weekday};
-use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use rollout_core::{ClosedPeriod, Problem, ProblemScope, TimeDelta, Timestamp};
