@@ -38,10 +38,10 @@ pub use queries::conventions::{BuiltInQueries, Instrumentation, pod_name_pattern
 pub use queries::discovery::{Search, SearchQuery};
 pub use queries::labels::{PodLabels, SourceLabels, quote_label};
 pub use queries::ranges::QueryRanges;
+pub(crate) use queries::template::MAX_WORKLOADS;
 pub use queries::template::{MEMBER_MARK, MemberPattern, Query, QueryTarget, RequestCount, Template, TemplateError};
 pub use requests::Requests;
 pub use rule::Rule;
 pub use settings::{DefaultRate, GateDefaults, GateSettings};
-pub(crate) use spec::MAX_WORKLOADS;
 pub use spec::{Analysis, MAX_METRICS, MaxSlowdown, RateRule};
 pub use success_rate::{RateLimits, RateTest};

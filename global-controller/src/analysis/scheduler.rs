@@ -1,4 +1,4 @@
-//! Takes the measurements that open gates need and stores the samples. Runs on the leader.
+//! Takes the measurements that open gates need and stores the facts. Runs on the leader.
 //!
 //! A round takes all measurements that are due for one rollout. Its writes carry the leader-term fence ([`TermFence`]),
 //! so the store rejects them once another replica leads. While a source is behind, rounds wait in the [`RoundQueue`].
@@ -34,7 +34,7 @@ use crate::status::history;
 const DEBOUNCE_FACTOR: u32 = 10;
 /// The limit of that delay, a sixth of the default interval.
 const MAX_DEBOUNCE: Duration = Duration::from_secs(5);
-/// Delay before retrying a round whose samples could not be written.
+/// Delay before retrying a round whose facts could not be written.
 const RETRY_DELAY: TimeDelta = TimeDelta::from_secs(1);
 /// How long a round with only preflights lets later measurements go first. It bounds what that adds to the start of a run.
 const PREFLIGHT_DELAY: Duration = Duration::from_mins(1);
@@ -242,7 +242,7 @@ fn describe_round(measurer: &Measurer, uid: &str, due: &DueMeasurements) -> Roun
     }
 }
 
-/// Measures all due series of a rollout and stores the samples.
+/// Measures all due series of a rollout and stores the facts.
 async fn run_round(measurer: Arc<Measurer>, term_fence: TermFence, uid: String, due: DueMeasurements) -> WriteOutcome {
     let started = std::time::Instant::now();
     let DueMeasurements { requests: due_requests, mut obsolete, .. } = due;

@@ -381,7 +381,7 @@ impl Commit<'_> {
                 CommitOutcome::Fenced => return Ok(CommitOutcome::Fenced),
             }
         }
-        // A write of samples that is in flight requires the plan to be unchanged, and no later one starts.
+        // A write of facts that is in flight requires the plan to be unchanged, and no later one starts.
         let plan = put_compressed(keys::plan(&self.uid), &PlanRecord::of(state).compact(&state.history))?;
         if self.write(Vec::new(), vec![plan]).await? == CommitOutcome::Fenced {
             return Ok(CommitOutcome::Fenced);

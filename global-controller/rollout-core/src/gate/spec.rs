@@ -13,8 +13,6 @@ use super::rule::Rule;
 
 /// The maximum number of metrics in an analysis, in addition to the success rate.
 pub const MAX_METRICS: usize = 16;
-/// The maximum number of workloads that a success rate measures. Each has a series on every member.
-pub(crate) const MAX_WORKLOADS: usize = 32;
 
 /// The parsed and validated `spec.analysis`. Created only by [`crate::validate`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 mod gates;
 mod position;
+pub(crate) mod subject;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use super::WaitingOn;
 use crate::analysis::assess::hold::GateHold;
 use crate::analysis::assess::preflight::PreflightFinding;
 use crate::analysis::describe::delays::Delay;
-use crate::analysis::describe::hold::{HoldText, explain_hold};
+use crate::analysis::describe::hold::{HoldText, WayOut, explain_hold};
 use crate::analysis::sources::{MissingSource, SourceKind};
 use crate::common::diagnosis::next_step;
 use crate::common::{MemberName, RolloutName};
@@ -311,7 +311,10 @@ impl Steps<'_> {
     fn for_gate_hold(mut self, hold: GateHold) -> Self {
         let HoldText { advice, way_out, .. } = explain_hold(hold);
         self.list.extend(advice.map(|advice| next_step(advice, None)));
-        if hold.waiver().is_some() { self.run_action(way_out, Resume) } else { self.command(way_out, CORDON) }
+        match way_out {
+            WayOut::Resume(condition) => self.run_action(condition, Resume),
+            WayOut::Cordon => self.command("To continue without the cluster", CORDON),
+        }
     }
 
     fn for_preflight(self, finding: PreflightFinding) -> Self {

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use crds::{ObjectRef, Verdict};
 
-use crate::analysis::series::run::{AnalysisRun, Subject};
+use crate::analysis::series::run::AnalysisRun;
 use crate::common::{MemberName, Timestamp};
 use crate::gate::alerts::MissingWatchdog;
 use crate::gate::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert};
+use crate::model::run::subject::Subject;
 use crate::model::{AlertKind, Inputs, Outage, RolloutState, Run};
 use crate::planning::withholding::is_withheld;
 

@@ -13,11 +13,12 @@ use super::spreading::{Spreading, assess_unchanged};
 use super::table::{Action, StageFindings, UnchangedClusters, decide};
 use super::unreachable::find_unreachable_failure;
 use crate::analysis::series::list::list_unreachable_series;
-use crate::analysis::series::run::{AnalysisRun, Subject};
+use crate::analysis::series::run::AnalysisRun;
 use crate::analysis::series::state::Series;
 use crate::analysis::series::unchanged::UnchangedSample;
 use crate::gate::finding::Finding;
 use crate::gate::{DataEnd, Sample, SeriesKey};
+use crate::model::run::subject::Subject;
 use crate::model::{Inputs, RolloutState, Run};
 
 /// The most that a run's samples can cause, whichever series they belong to.

@@ -9,11 +9,12 @@ use super::assessment::Assessment;
 use super::failure::Failure;
 use super::findings::finding_of;
 use super::sort::{has_had_time_to_appear, is_skipped};
-use crate::analysis::series::run::{AnalysisRun, Subject};
+use crate::analysis::series::run::AnalysisRun;
 use crate::analysis::series::state::Series;
 use crate::analysis::series::timing::UNDECIDED_GRACE;
 use crate::common::{MemberName, Timestamp};
 use crate::gate::alerts::MissingWatchdog;
+use crate::model::run::subject::Subject;
 use crate::model::{CatchUp, RolloutState};
 use crate::progress::view::RunView;
 

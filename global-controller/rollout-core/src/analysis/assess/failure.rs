@@ -2,9 +2,9 @@
 
 use super::alerts::{FiringAlerts, alert_failure};
 use super::assessment::Assessment;
-use crate::analysis::series::run::Subject;
 use crate::analysis::series::state::Series;
 use crate::gate::QueryEvidence;
+use crate::model::run::subject::Subject;
 
 /// What has failed a gate.
 #[derive(Clone)]

@@ -8,12 +8,12 @@ use super::findings::finding_of;
 use super::spreading::Spreading;
 use super::table::Action;
 use crate::analysis::series::baselines::find_preflight;
-use crate::analysis::series::run::Subject;
 use crate::analysis::series::state::{PodScope, Series};
 use crate::common::MemberName;
 use crate::gate::baseline::BaselinePeriod;
 use crate::gate::finding::Finding;
 use crate::gate::{Requests, SeriesKey, SeriesName};
+use crate::model::run::subject::Subject;
 use crate::model::{MemberRecord, Waiver};
 
 /// Why a gate holds a run until the evidence changes or a user resumes.

@@ -9,12 +9,13 @@ use super::findings::{finding_of, pause_result_of};
 use super::sort::has_had_time_to_appear;
 use super::summary::{PassSummary, summarize_pass};
 use super::table::{Action, PauseResult};
-use crate::analysis::series::run::{AnalysisRun, Subject};
+use crate::analysis::series::run::AnalysisRun;
 use crate::analysis::series::state::{PodScope, Series};
 use crate::analysis::series::timing::UNDECIDED_GRACE;
 use crate::common::Timestamp;
 use crate::gate::QueryEvidence;
 use crate::gate::finding::Finding;
+use crate::model::run::subject::Subject;
 use crate::model::{Inputs, RolloutState};
 
 /// The state of the gate of a run in progress.

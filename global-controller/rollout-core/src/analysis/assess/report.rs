@@ -98,7 +98,7 @@ impl<'a> GateReport<'a> {
         }
     }
 
-    /// Returns whether the gate has failed, or is on hold for another reason than low traffic (rule 56).
+    /// Returns whether the gate has failed or holds the run, unless its pause only waits for more requests (rule 56).
     pub fn may_need_fix(&self) -> bool {
         self.hold().is_some()
             || match self.outcome() {

@@ -7,13 +7,13 @@ use super::failure::Failure;
 use super::findings::rolled_back_members;
 use super::spreading::Spreading;
 use super::table::Action;
-use crate::analysis::series::run::Subject;
 use crate::analysis::series::state::{PodScope, Series};
 use crate::common::MemberName;
 use crate::gate::finding::Finding;
 use crate::gate::{QueryEvidence, Sample, SeriesKey};
 use crate::model::Cause;
 use crate::model::run::Recheck;
+use crate::model::run::subject::Subject;
 
 /// What must roll back.
 pub(crate) enum Rollback<'a> {

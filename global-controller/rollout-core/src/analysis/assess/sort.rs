@@ -43,7 +43,7 @@ pub(super) fn sort_series<'a>(active: &AnalysisRun<'a>, state: &RolloutState, in
         let lacks_requests = series.latest.is_some_and(|latest| latest.history.finding.lacks_requests());
         !(lacks_requests && series.key.member.as_ref().is_some_and(|member| inputs.is_cordoned(member)))
     });
-    // A duration passes without requests, so it is no evidence by itseries.
+    // A duration passes without requests, so it is no evidence by itself.
     if all_series.iter().all(|one| one.metric.rule.max_slowdown().is_some() && one.verdict() == Some(Verdict::Pass)) {
         all_series.clear();
     }

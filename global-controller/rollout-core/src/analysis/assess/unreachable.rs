@@ -24,11 +24,11 @@ pub(super) fn find_unreachable_failure<'s, 'a>(
     state: &RolloutState,
     inputs: &Inputs,
 ) -> Option<&'s Series<'a>> {
+    // A series starts from its last ordinary sample, but a failure needs a measurement from the time without contact.
+    let mut measured = unreachable.iter().filter_map(|series| inputs.evidence.series.get(&series.key));
+    measured.find(|sample| sample.history.has_failed && sample.verdict == Verdict::Fail)?;
     let mut candidates: Vec<_> =
         unreachable.iter().filter(|one| one.exceeds_failure_limit() && is_failing(one)).collect();
-    if candidates.is_empty() {
-        return None;
-    }
     let is_storm = is_disconnection_widespread(state, inputs);
     // The series of one metric and workload fail or pass together, so one of each is enough.
     let mut seen = BTreeSet::new();

@@ -6,9 +6,9 @@ use super::alerts::{AlertDoubt, find_alert_doubt, has_alert_evidence};
 use super::assessment::{Assessment, Stage};
 use super::failure::{Failure, find_alerts, find_on_unreachable, find_outside_pause};
 use super::hold::{Hold, find_table_hold};
-use crate::analysis::series::run::Subject;
 use crate::analysis::series::state::Series;
 use crate::gate::QueryEvidence;
+use crate::model::run::subject::Subject;
 use crate::model::{Inputs, RolloutState};
 use crate::progress::crashes::find_crash_loop;
 

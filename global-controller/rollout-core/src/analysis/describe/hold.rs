@@ -14,8 +14,15 @@ pub(crate) struct HoldText {
     pub headline: &'static str,
     /// What to check first.
     pub advice: Option<&'static str>,
-    /// When to `resume`. If that does not end the hold, it is the purpose of cordoning the cluster.
-    pub way_out: &'static str,
+    pub way_out: WayOut,
+}
+
+/// How a user can continue, other than by a rollback.
+pub(crate) enum WayOut {
+    /// With `resume`, under this condition. The hold needs a waiver.
+    Resume(&'static str),
+    /// By cordoning the cluster.
+    Cordon,
 }
 
 pub(crate) fn explain_hold(hold: GateHold) -> HoldText {
@@ -25,34 +32,34 @@ pub(crate) fn explain_hold(hold: GateHold) -> HoldText {
             advice: Some(
                 "Look for a change that the revision made to something shared, such as a schema. The run continues by itself if the clusters recover",
             ),
-            way_out: "If they need the revision, or the cause is elsewhere",
+            way_out: WayOut::Resume("If they need the revision, or the cause is elsewhere"),
         },
         GateHold::NoData => HoldText {
             headline: "The request metrics have stopped",
             advice: Some(
                 "Check whether the pods hang, and whether their metrics reach Prometheus. The run continues by itself when the metrics return",
             ),
-            way_out: "To continue without the cluster",
+            way_out: WayOut::Cordon,
         },
         GateHold::TrafficDropped => HoldText {
             headline: "Traffic dropped after the update",
             advice: Some("Check whether the requests hang"),
-            way_out: "If the drop is expected",
+            way_out: WayOut::Resume("If the drop is expected"),
         },
         GateHold::PodCanaryNoTraffic => HoldText {
             headline: "Too few requests reach the canary pods",
             advice: None,
-            way_out: "If that is expected, as with long-lived connections",
+            way_out: WayOut::Resume("If that is expected, as with long-lived connections"),
         },
         GateHold::SlowerThanBaseline => HoldText {
             headline: "Slower than before the update",
             advice: None,
-            way_out: "If the revision is not the cause",
+            way_out: WayOut::Resume("If the revision is not the cause"),
         },
         GateHold::EarlierStageFailing => HoldText {
             headline: "Failing only in an earlier stage",
             advice: None,
-            way_out: "If the revision is not the cause",
+            way_out: WayOut::Resume("If the revision is not the cause"),
         },
     }
 }

@@ -3,9 +3,9 @@
 use crds::{MeasuredWorkload, Verdict};
 
 use super::reading::describe_earlier_failures;
-use crate::analysis::series::run::Subject;
 use crate::analysis::series::state::{PodScope, Series};
 use crate::common::format;
+use crate::model::run::subject::Subject;
 
 /// Ends the description of a failure that holds an earlier run of a pipeline instead of rejecting it.
 pub(super) const AMBIGUOUS_SUFFIX: &str =

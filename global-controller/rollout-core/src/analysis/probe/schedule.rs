@@ -9,12 +9,13 @@ use super::data_checks::Slot;
 use super::request::{DueMeasurements, MeasurementRequest};
 use super::revision_pods::select_revision_pods;
 use super::series_queries::{Peers, Slowdown, build_request};
-use crate::analysis::series::run::{AnalysisRun, MAX_WAITING_WINDOW_SECONDS, Subject};
+use crate::analysis::series::run::{AnalysisRun, MAX_WAITING_WINDOW_SECONDS};
 use crate::analysis::series::state::{PodScope, Series};
 use crate::common::{MemberName, TimeDelta, Timestamp};
 use crate::gate::evidence::check::CheckPhase;
 use crate::gate::queries::ranges::Timing;
 use crate::gate::{GateId, Metric, QueryRanges, SeriesKey};
+use crate::model::run::subject::Subject;
 use crate::model::{Inputs, RolloutState};
 use crate::planning::policy::next_policy_edge;
 

@@ -9,7 +9,7 @@ use super::data_checks::{CheckedSeries, DataCheck};
 use super::names::{NamedTemplates, QueryName, Span};
 use super::request::{MeasurementRequest, Observed, SeriesContext, SeriesProbe};
 use crate::analysis::series::quiet::find_quiet_pause;
-use crate::analysis::series::run::{AnalysisRun, Subject, round_window};
+use crate::analysis::series::run::{AnalysisRun, round_window};
 use crate::analysis::series::state::{PodScope, Series};
 use crate::common::{MemberName, Timestamp};
 use crate::gate::baseline::{Discovery, ObservedPods};
@@ -18,6 +18,7 @@ use crate::gate::queries::template::UnresolvedPlaceholder;
 use crate::gate::{Query, Rule, Sample, SeriesName, Template};
 use crate::model::placeholders::QueryScope;
 use crate::model::pod_canary::MeasuredCanary;
+use crate::model::run::subject::Subject;
 use crate::model::{Inputs, RolloutState};
 
 /// How far back requests show that a silent workload used to serve. It outlasts a held run and the attempts to fix it.

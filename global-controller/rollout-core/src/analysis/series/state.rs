@@ -5,13 +5,14 @@ use std::sync::Arc;
 use crds::{CopyOnWrite, MeasuredWorkload, PodGroup, Verdict};
 
 use super::baselines::find_baseline;
-use super::run::{AnalysisRun, Subject};
+use super::run::AnalysisRun;
 use super::timing::TWO_SCRAPES;
 use crate::common::{MemberName, TimeDelta, Timestamp};
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery, TrafficFinding};
 use crate::gate::evidence::check::CheckPhase;
 use crate::gate::{DataEnd, Metric, QueryEvidence, Sample, SeriesKey, SeriesName, View};
 use crate::model::pod_canary::MeasuredCanary;
+use crate::model::run::subject::Subject;
 use crate::model::{Attempt, Inputs, RolloutState, Run};
 use crate::planning::policy::policy_block;
 

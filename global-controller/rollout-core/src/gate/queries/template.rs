@@ -9,8 +9,10 @@ use crds::{Check, QueryResult, RequestOutcome};
 use super::labels::{SourceLabels, quote_label};
 use super::reads::requires_series;
 use crate::common::{Diagnosis, MemberName};
-use crate::gate::MAX_WORKLOADS;
 use crate::gate::serde_text::as_text;
+
+/// The maximum number of workloads that a success rate measures. Each has a series on every member.
+pub(crate) const MAX_WORKLOADS: usize = 32;
 
 /// Replaces the member's name or label in [`MemberPattern::marked`], so that queries that differ only by member have
 /// equal text. Users cannot write it in a template, because unknown placeholders are rejected.
