@@ -1,4 +1,4 @@
-//! The result of the default gate's query for requests by outcome, from which `total`, `good` and `successful` follow.
+//! The result of the default gate's query for requests by outcome, from which all of its counts follow.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,12 @@ use super::member_query::QueryResult;
 pub enum RequestOutcome {
     /// Without any error.
     Success,
+    /// With a redirect, which is usual for some services and a fault in others.
+    Redirect,
     /// With an error that the client caused, such as HTTP 404.
     ClientError,
+    /// Without an answer, such as HTTP 499. Either the server was too slow, or the user has left.
+    Unanswered,
     /// With an error that counts against the success rate.
     ServerError,
 }
@@ -22,18 +26,21 @@ impl RequestOutcome {
     pub const NATIVE_LABEL: &str = "native_outcome";
 
     /// The order of the values of [`Self::count_requests`].
-    const WORST_FIRST: [Self; 3] = [Self::ServerError, Self::ClientError, Self::Success];
+    const WORST_FIRST: [Self; 5] =
+        [Self::ServerError, Self::Unanswered, Self::ClientError, Self::Redirect, Self::Success];
 
     /// Returns the value of the label.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Success => "success",
+            Self::Redirect => "redirect",
             Self::ClientError => "client_error",
+            Self::Unanswered => "unanswered",
             Self::ServerError => "server_error",
         }
     }
 
-    /// Adds up the `series` of one cluster to the values `total`, `good` and `successful`.
+    /// Adds up the `series` of one cluster to a count for each outcome, from the worst to the best.
     ///
     /// A count without any series is left out, because that is not the same as zero requests. Each count includes the
     /// series of the next, so only the last ones can be missing.
@@ -90,13 +97,13 @@ mod tests {
     fn rule_27_count_without_series_is_absent_instead_of_zero() {
         let counts = count(&[("outcome", "server_error", 3.0), ("outcome", "client_error", 0.0)]);
         let selected = RequestOutcome::WORST_FIRST.map(|worst| worst.select_count(counts.clone()));
-        assert_eq!(selected, [vec![3.0], vec![0.0], vec![]].map(QueryResult::Values));
+        assert_eq!(selected, [vec![3.0], vec![0.0], vec![0.0], vec![], vec![]].map(QueryResult::Values));
     }
 
     #[test]
     fn rule_26_native_histograms_count_only_without_classic_series() {
         let series = [("outcome", "server_error", 3.0), ("native_outcome", "success", 2.0)];
-        assert_eq!(count(&series), QueryResult::Values(vec![3.0, 2.0, 2.0]));
+        assert_eq!(count(&series), QueryResult::Values(vec![3.0, 2.0, 2.0, 2.0, 2.0]));
     }
 
     #[test]

@@ -37,7 +37,7 @@ pub struct Instrumentation {
     pub(super) labels: PodLabels,
 }
 
-/// The queries of one [`Instrumentation`]. Each returns at most one series. The first three are sent as one
+/// The queries of one [`Instrumentation`]. Each returns at most one series. The counts of requests are sent as one
 /// ([`RequestCount`]).
 #[derive(Debug)]
 pub struct BuiltInQueries {
@@ -47,6 +47,14 @@ pub struct BuiltInQueries {
     pub total: Template,
     /// Counts the requests without a server or client error.
     pub successful: Template,
+    /// Counts the `good` requests that got an answer.
+    pub answered: Template,
+    /// Counts the `successful` requests that were not redirected.
+    pub direct: Template,
+    /// The most requests per second that one pod has not answered successfully, between its last two scrapes.
+    pub worst_pod: Template,
+    /// The factor to which the requests fall within minutes, in the worst tenth of the window.
+    pub usual_fall: Template,
     /// The successful requests per second between the last two scrapes.
     pub current_rate: Template,
     /// The mean duration in seconds. It is exact, however coarse a histogram's buckets are.
@@ -107,7 +115,8 @@ impl Instrumentation {
         let row = self.row();
         let workload = workload_matchers(from, self.labels);
         let [_, pod] = self.labels.in_template();
-        let successful = format!("{},{},{}", row.status.any(), row.ignored, row.status.successful());
+        let all = format!("{},{}", row.status.any(), row.ignored);
+        let successful = format!("{all}{}", row.status.up_to(RequestOutcome::Redirect));
         let series = select_metric(row.counter, &format!("{workload},{successful}"));
         // The range also has the pods that have been deleted since.
         let mut current_rate = format!("sum(irate({series}{DISCOVERY_RANGE}) and {series})");
@@ -121,7 +130,7 @@ impl Instrumentation {
         let restarts = format!("max by (pod) (changes(kube_pod_container_status_restarts_total{{{pods}}}{WINDOW}))");
         // Without kube-state-metrics, a restart still resets the request counter.
         let resets = format!("max by ({pod}) (resets({}{WINDOW}))", select_metric(row.counter, &workload));
-        let [good, total, successful] = self.count_requests(&workload, |name, series| {
+        let count = self.count_requests(&workload, |name, series| {
             // `increase` misses the first value of a series, and clients create one at the first error of each pod and route.
             // It counts only if the pod was already scraped, or it could include errors from before the pod was ready.
             let offset = "offset {{window}}";
@@ -131,9 +140,13 @@ impl Instrumentation {
         });
         BuiltInQueries {
             data_end: self.build_data_end(from),
-            good,
-            total,
-            successful,
+            good: count(RequestOutcome::Unanswered),
+            total: count(RequestOutcome::ServerError),
+            successful: count(RequestOutcome::Redirect),
+            answered: count(RequestOutcome::ClientError),
+            direct: count(RequestOutcome::Success),
+            worst_pod: self.build_worst_pod(&format!("{workload},{all}")),
+            usual_fall: self.build_usual_fall(&workload),
             current_rate: Template::builtin(&current_rate),
             duration: Template::builtin(&self.mean_duration(from, WINDOW)),
             timed: Template::builtin(&self.sum_histogram("count", from, WINDOW)),
@@ -172,33 +185,72 @@ impl Instrumentation {
         Template::builtin(&format!("({neighbors} + {NEIGHBOR_GAP_SECONDS} < {latest}) or {latest}"))
     }
 
-    /// Returns `good`, `total` and `successful`. `increase` returns the requests of each series, given the name of a
-    /// metric and a selector for it.
-    fn count_requests(self, workload: &str, increase: impl Fn(&str, &str) -> String) -> [Template; 3] {
+    /// Returns [`BuiltInQueries::worst_pod`], given the matchers of all requests.
+    fn build_worst_pod(self, matchers: &str) -> Template {
         let row = self.row();
-        let build = |matchers: &str, sum: &dyn Fn(&str, &str) -> String| {
-            let matchers = format!("{workload},{},{}{matchers}", row.status.any(), row.ignored);
-            let requests = |name: &str| increase(name, &select_metric(name, &matchers));
-            let classic = sum(&requests(row.counter), RequestOutcome::LABEL);
-            if !(self.is_native && row.counts_with_histogram()) {
-                return Template::builtin(&classic);
-            }
-            let native = sum(&format!("histogram_count({})", requests(row.histogram)), RequestOutcome::NATIVE_LABEL);
-            Template::builtin(&format!("{classic} or {native}"))
+        let [_, pod] = self.labels.in_template();
+        let successful = format!("{matchers}{}", row.status.up_to(RequestOutcome::Redirect));
+        let failures = |function: &str, name| {
+            let [all, successful] = [matchers, &successful].map(|matchers| select_metric(name, matchers));
+            format!("{function}({all}{WINDOW}) unless {function}({successful}{WINDOW})")
         };
-        let by_outcome = build("", &|requests, label| self.sum_by_outcome(requests, label));
-        let count = |matchers: &str, worst| {
-            let shown = build(matchers, &|requests, _| format!("sum({requests})"));
-            shown.with_count(RequestCount { by_outcome: by_outcome.clone(), worst })
-        };
-        [
-            count(&format!(",{}", row.status.good()), RequestOutcome::ClientError),
-            count("", RequestOutcome::ServerError),
-            count(&format!(",{}", row.status.successful()), RequestOutcome::Success),
-        ]
+        let classic = format!("max(sum by ({pod}) ({}))", failures("irate", row.counter));
+        if !(self.is_native && row.counts_with_histogram()) {
+            return Template::builtin(&classic);
+        }
+        Template::builtin(&format!(
+            "{classic} or max(sum by ({pod}) (histogram_count({})))",
+            failures("rate", row.histogram)
+        ))
     }
 
-    /// Returns the sums of `requests` with their outcome in `label`. They are at most three series, however many status
+    /// Returns [`BuiltInQueries::usual_fall`]. A rise, as at the start of a workload, does not count, and a daily cycle is too slow to.
+    fn build_usual_fall(self, workload: &str) -> Template {
+        let [now, before] = [0, 2 * MEAN_SECONDS].map(|offset| {
+            let offset = if offset > 0 { format!(" offset {offset}s") } else { String::new() };
+            let increase = |_: &str, series: &str| format!("increase({series}[{MEAN_SECONDS}s]{offset})");
+            self.sum_requests(workload, "", &increase, &|requests, _| format!("sum({requests})"))
+        });
+        Template::builtin(&format!("quantile_over_time(0.1, (({now}) / (({before}) > 0))[{{{{window}}}}:60s])"))
+    }
+
+    /// Returns a function that counts the requests with an outcome or a better one. `increase` returns the requests of each
+    /// series, given the name of a metric and a selector for it.
+    fn count_requests(
+        self,
+        workload: &str,
+        increase: impl Fn(&str, &str) -> String,
+    ) -> impl Fn(RequestOutcome) -> Template {
+        let by_outcome =
+            self.sum_requests(workload, "", &increase, &|requests, label| self.sum_by_outcome(requests, label));
+        let by_outcome = Template::builtin(&by_outcome);
+        move |worst| {
+            let matchers = self.row().status.up_to(worst);
+            let shown = self.sum_requests(workload, &matchers, &increase, &|requests, _| format!("sum({requests})"));
+            Template::builtin(&shown).with_count(RequestCount { by_outcome: by_outcome.clone(), worst })
+        }
+    }
+
+    /// Returns the `sum` of the requests that also have these `matchers`, from classic series or else from native histograms.
+    fn sum_requests(
+        self,
+        workload: &str,
+        matchers: &str,
+        increase: &dyn Fn(&str, &str) -> String,
+        sum: &dyn Fn(&str, &str) -> String,
+    ) -> String {
+        let row = self.row();
+        let matchers = format!("{workload},{},{}{matchers}", row.status.any(), row.ignored);
+        let requests = |name: &str| increase(name, &select_metric(name, &matchers));
+        let classic = sum(&requests(row.counter), RequestOutcome::LABEL);
+        if !(self.is_native && row.counts_with_histogram()) {
+            return classic;
+        }
+        let native = sum(&format!("histogram_count({})", requests(row.histogram)), RequestOutcome::NATIVE_LABEL);
+        format!("{classic} or {native}")
+    }
+
+    /// Returns the sums of `requests` with their outcome in `label`. They are at most five series, however many status
     /// codes a workload reports.
     fn sum_by_outcome(self, requests: &str, label: &str) -> String {
         let outcomes = self.row().status.outcomes();
@@ -216,7 +268,7 @@ impl Instrumentation {
     /// are often much faster than other requests.
     fn sum_histogram(self, part: &str, from: MeasuredFrom, range: &str) -> String {
         let Row { histogram, ignored, status, .. } = self.row();
-        let matchers = format!("{},{ignored},{}", workload_matchers(from, self.labels), status.timed());
+        let matchers = format!("{},{ignored}{}", workload_matchers(from, self.labels), status.timed());
         let classic = format!("sum(increase({}{range}))", select_metric(&format!("{histogram}_{part}"), &matchers));
         if self.is_native {
             let series = select_metric(histogram, &matchers);
@@ -245,8 +297,10 @@ impl Instrumentation {
     /// Returns `good`, `total`, `successful` and `duration` for the `seconds` that ended `offset_seconds` ago.
     pub fn earlier_queries(self, from: MeasuredFrom, seconds: i64, offset_seconds: i64) -> [Template; 4] {
         let range = format!("[{seconds}s] offset {offset_seconds}s");
-        let [good, total, successful] = self
-            .count_requests(&workload_matchers(from, self.labels), |_, series| format!("increase({series}{range})"));
+        let workload = workload_matchers(from, self.labels);
+        let count = self.count_requests(&workload, |_, series| format!("increase({series}{range})"));
+        let [good, total, successful] =
+            [RequestOutcome::Unanswered, RequestOutcome::ServerError, RequestOutcome::Redirect].map(count);
         [good, total, successful, Template::builtin(&self.mean_duration(from, &range))]
     }
 }

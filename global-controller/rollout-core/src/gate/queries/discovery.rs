@@ -156,7 +156,7 @@ fn choose_row(values: &[f64]) -> Option<usize> {
 /// Returns the expressions that find the series of a row. They count no probes, which may outnumber the calls to a quiet gRPC
 /// service.
 fn list_terms(index: usize, row: &Row, workload: &str) -> Vec<String> {
-    let matchers = format!("{workload},{}", row.status.any());
+    let matchers = format!("{workload},{}", row.status.known());
     let of_users = select_metric(row.counter, &format!("{matchers},{}", row.ignored));
     let mut terms = vec![format!("floor(sum(increase({of_users}{DISCOVERY_RANGE}))) * {ROW_FACTOR} + {index}")];
     if row.counts_with_histogram() {

@@ -2,7 +2,7 @@
 //! to `global-controller/tests/prometheus/instrumentations`.
 
 use crds::MetricConvention::{self, Grpc, Istio, Linkerd, Micrometer, OpenTelemetry, Prometheus};
-use crds::RequestOutcome::{self, ClientError, ServerError, Success};
+use crds::RequestOutcome::{self, ClientError, Redirect, ServerError, Success, Unanswered};
 
 use crate::gate::queries::labels::quote_label;
 
@@ -25,6 +25,8 @@ pub(in crate::gate::queries) struct Row {
 pub(in crate::gate::queries) enum Status {
     /// An HTTP status code, or a class such as `5xx`.
     Http(&'static str),
+    /// An HTTP status code that is absent if none was sent, and the label with the type of an exception.
+    OptionalHttp(&'static str, &'static str),
     /// The name or the number of a gRPC status code.
     Grpc(&'static str),
     /// An HTTP status code, and a gRPC status that is reported with HTTP 200.
@@ -35,6 +37,13 @@ pub(in crate::gate::queries) enum Status {
 /// The server errors in OpenTelemetry's RPC conventions.
 const GRPC_SERVER_ERRORS: &str =
     "(?i)2|4|12|13|14|15|unknown|deadline_?exceeded|unimplemented|internal|unavailable|data_?loss";
+/// The status of a call whose client has given up, as at its deadline.
+const GRPC_CANCELED: &str = "(?i)1|cancell?ed";
+const GRPC_OK: &str = r#"=~"(?i)|0|ok""#;
+/// 304 confirms the client's copy, and is a success.
+const REDIRECTS: &str = "30[0-35-9]|3xx";
+/// The values of `error.type` that name an exception. Libraries also repeat the status code there.
+const EXCEPTION: &str = "[^0-9].*";
 
 const HTTP_PROBES: &str = concat!(
     r#"handler!~"/?(healthz?|livez|readyz?|metrics)/?","#,
@@ -100,11 +109,11 @@ pub(in crate::gate::queries) const ROWS: [Row; 40] = [
     row(Prometheus, "gin_requests_total", "gin_request_duration_seconds", Status::Http("code"), URL_PROBES),
     row(Prometheus, "axum_http_requests_total", "axum_http_requests_duration_seconds", Status::Http("status"), ENDPOINT_PROBES),
     row(Prometheus, "rails_requests_total", "rails_request_duration_seconds", Status::Http("status"), RAILS_PROBES),
-    most_common(row(OpenTelemetry, "http_server_request_duration_seconds_count", "http_server_request_duration_seconds", Status::Http("http_response_status_code"), OTEL_PROBES)),
-    row(OpenTelemetry, "http_server_duration_milliseconds_count", "http_server_duration_milliseconds", Status::Http("http_status_code"), OTEL_PROBES),
+    most_common(row(OpenTelemetry, "http_server_request_duration_seconds_count", "http_server_request_duration_seconds", Status::OptionalHttp("http_response_status_code", "error_type"), OTEL_PROBES)),
+    row(OpenTelemetry, "http_server_duration_milliseconds_count", "http_server_duration_milliseconds", Status::OptionalHttp("http_status_code", "error_type"), OTEL_PROBES),
     // The JavaScript exporter does not append the unit.
-    row(OpenTelemetry, "http_server_request_duration_count", "http_server_request_duration", Status::Http("http_response_status_code"), OTEL_PROBES),
-    row(OpenTelemetry, "http_server_duration_count", "http_server_duration", Status::Http("http_status_code"), OTEL_PROBES),
+    row(OpenTelemetry, "http_server_request_duration_count", "http_server_request_duration", Status::OptionalHttp("http_response_status_code", "error_type"), OTEL_PROBES),
+    row(OpenTelemetry, "http_server_duration_count", "http_server_duration", Status::OptionalHttp("http_status_code", "error_type"), OTEL_PROBES),
     most_common(row(Micrometer, "http_server_requests_seconds_count", "http_server_requests_seconds", Status::Http("status"), MICROMETER_PROBES)),
     row(Micrometer, "vertx_http_server_response_time_seconds_count", "vertx_http_server_response_time_seconds", Status::Http("code"), HTTP_PROBES),
     // java-grpc-prometheus also sets `grpc_code`, but lacks the histogram of the next row.
@@ -118,10 +127,10 @@ pub(in crate::gate::queries) const ROWS: [Row; 40] = [
     // 4191 is the admin port of the proxy.
     most_common(row(Linkerd, "response_total", "response_latency_ms", Status::LinkerdClassification, r#"direction="inbound",route_name!="probe",target_port!="4191""#)),
     // OTLP without translation. VictoriaMetrics keeps the names as they are, and Prometheus 3 can append the unit.
-    row(OpenTelemetry, "http.server.request.duration_count", "http.server.request.duration", Status::Http("http.response.status_code"), DOTTED_PROBES),
-    row(OpenTelemetry, "http.server.request.duration_seconds_count", "http.server.request.duration_seconds", Status::Http("http.response.status_code"), DOTTED_PROBES),
-    row(OpenTelemetry, "http.server.duration_count", "http.server.duration", Status::Http("http.status_code"), DOTTED_PROBES),
-    row(OpenTelemetry, "http.server.duration_milliseconds_count", "http.server.duration_milliseconds", Status::Http("http.status_code"), DOTTED_PROBES),
+    row(OpenTelemetry, "http.server.request.duration_count", "http.server.request.duration", Status::OptionalHttp("http.response.status_code", "error.type"), DOTTED_PROBES),
+    row(OpenTelemetry, "http.server.request.duration_seconds_count", "http.server.request.duration_seconds", Status::OptionalHttp("http.response.status_code", "error.type"), DOTTED_PROBES),
+    row(OpenTelemetry, "http.server.duration_count", "http.server.duration", Status::OptionalHttp("http.status_code", "error.type"), DOTTED_PROBES),
+    row(OpenTelemetry, "http.server.duration_milliseconds_count", "http.server.duration_milliseconds", Status::OptionalHttp("http.status_code", "error.type"), DOTTED_PROBES),
     row(Grpc, "rpc.server.call.duration_count", "rpc.server.call.duration", Status::Grpc("rpc.response.status_code"), DOTTED_CALL_PROBES),
     row(Grpc, "rpc.server.call.duration_seconds_count", "rpc.server.call.duration_seconds", Status::Grpc("rpc.response.status_code"), DOTTED_CALL_PROBES),
     row(Grpc, "rpc.server.duration_count", "rpc.server.duration", Status::Grpc("rpc.grpc.status_code"), DOTTED_RPC_PROBES),
@@ -150,63 +159,107 @@ impl Row {
 impl Status {
     pub fn label(self) -> &'static str {
         match self {
-            Self::Http(label) | Self::Grpc(label) => label,
+            Self::Http(label) | Self::OptionalHttp(label, _) | Self::Grpc(label) => label,
             Self::IstioResponse => "response_code",
             Self::LinkerdClassification => "classification",
         }
     }
 
-    /// Selects all incoming requests. It requires the label, so that a series without it is no evidence.
-    pub fn any(self) -> String {
+    /// Selects the incoming requests that have a status. A series without the label is no evidence of an instrumentation.
+    pub fn known(self) -> String {
         match self {
-            Self::Http(label) => format!(r#"{}=~"[1-5]..""#, quote_label(label)),
+            Self::Http(label) | Self::OptionalHttp(label, _) => format!(r#"{}=~"[1-5]..""#, quote_label(label)),
             Self::Grpc(label) => format!(r#"{}=~".+""#, quote_label(label)),
             Self::IstioResponse => r#"response_code=~"[1-5]..",reporter!="source""#.to_owned(),
             Self::LinkerdClassification => r#"classification=~".+",direction!="outbound""#.to_owned(),
         }
     }
 
-    /// Selects the requests without a server error.
-    pub fn good(self) -> String {
+    /// Selects all incoming requests, including those that ended before a status was sent.
+    pub fn any(self) -> String {
         match self {
-            Self::Http(label) => format!(r#"{}!~"5..""#, quote_label(label)),
-            Self::Grpc(label) => format!(r#"{}!~"{GRPC_SERVER_ERRORS}""#, quote_label(label)),
-            Self::IstioResponse => format!(r#"response_code!~"5..",grpc_response_status!~"{GRPC_SERVER_ERRORS}""#),
-            Self::LinkerdClassification => r#"classification!="failure""#.to_owned(),
+            Self::OptionalHttp(label, _) => format!(r#"{}=~"([1-5]..)?""#, quote_label(label)),
+            Self::IstioResponse => r#"response_code=~"0|[1-5]..",reporter!="source""#.to_owned(),
+            Self::Http(_) | Self::Grpc(_) | Self::LinkerdClassification => self.known(),
         }
     }
 
-    /// Selects the requests without any error. It also selects a histogram that lacks the label.
-    pub fn successful(self) -> String {
+    /// Selects those of [`Self::any`] that have an outcome, or a better one. It must agree with [`Self::outcomes`].
+    ///
+    /// [`Redirect`] also selects a histogram that lacks the label, unless the status is optional.
+    pub fn up_to(self, worst: RequestOutcome) -> String {
+        let label = quote_label(self.label());
+        let (http, grpc) = match worst {
+            ServerError => return String::new(),
+            Unanswered => ("5..".to_owned(), format!(r#"!~"{GRPC_SERVER_ERRORS}""#)),
+            ClientError => ("499|5..".to_owned(), format!(r#"!~"{GRPC_SERVER_ERRORS}|{GRPC_CANCELED}""#)),
+            Redirect => ("[45]..".to_owned(), GRPC_OK.to_owned()),
+            Success => (format!("{REDIRECTS}|[45].."), GRPC_OK.to_owned()),
+        };
         match self {
-            Self::Http(label) => format!(r#"{}!~"[45]..""#, quote_label(label)),
-            Self::Grpc(label) => format!(r#"{}=~"(?i)|0|ok""#, quote_label(label)),
-            Self::IstioResponse => r#"response_code!~"[45]..",grpc_response_status=~"0?""#.to_owned(),
+            // An empty value matches a series without the label.
+            Self::OptionalHttp(_, error) if worst < Unanswered => {
+                format!(r#",{label}!~"{http}|",{}!~"{EXCEPTION}""#, quote_label(error))
+            }
+            Self::Http(_) | Self::OptionalHttp(..) => format!(r#",{label}!~"{http}""#),
+            Self::Grpc(_) => format!(",{label}{grpc}"),
+            Self::IstioResponse if worst == Unanswered => format!(r#",{label}!~"{http}",grpc_response_status{grpc}"#),
+            Self::IstioResponse => format!(r#",{label}!~"0|{http}",grpc_response_status{grpc}"#),
+            Self::LinkerdClassification if worst >= ClientError => r#",classification!="failure""#.to_owned(),
             Self::LinkerdClassification => {
-                r#"classification!="failure",status_code!~"[45]..",grpc_status=~"0?""#.to_owned()
+                format!(r#",classification!="failure",status_code!~"{http}",grpc_status{grpc}"#)
             }
         }
     }
 
-    /// Returns the outcomes of requests, each with a label and a regular expression for its value. The last match
-    /// applies. It must agree with [`Self::good`] and [`Self::successful`].
+    /// Returns the outcomes of requests, each with a label and a regular expression for its value. The last match applies.
     pub fn outcomes(self) -> Vec<(RequestOutcome, &'static str, &'static str)> {
         let label = self.label();
-        match self {
-            Self::Http(_) => vec![(Success, label, ".*"), (ClientError, label, "4.."), (ServerError, label, "5..")],
-            Self::Grpc(_) => {
-                vec![(ClientError, label, ".*"), (Success, label, "(?i)0|ok"), (ServerError, label, GRPC_SERVER_ERRORS)]
-            }
-            Self::IstioResponse => vec![
-                (ClientError, label, ".*"),
-                (Success, "grpc_response_status", "0?"),
+        let http = |unanswered| {
+            [
+                (Redirect, label, REDIRECTS),
                 (ClientError, label, "4.."),
+                (Unanswered, label, unanswered),
                 (ServerError, label, "5.."),
-                (ServerError, "grpc_response_status", GRPC_SERVER_ERRORS),
-            ],
-            Self::LinkerdClassification => vec![
+            ]
+        };
+        match self {
+            Self::Http(_) => [&[(Success, label, ".*")], &http("499")[..]].concat(),
+            Self::OptionalHttp(_, error) => {
+                let [redirect, client_error, unanswered, server_error] = http("499|");
+                vec![
+                    (Success, label, ".*"),
+                    redirect,
+                    client_error,
+                    unanswered,
+                    (Unanswered, error, EXCEPTION),
+                    server_error,
+                ]
+            }
+            Self::Grpc(_) => vec![
                 (ClientError, label, ".*"),
-                (Success, "grpc_status", "0?"),
+                (Success, label, "(?i)0|ok"),
+                (Unanswered, label, GRPC_CANCELED),
+                (ServerError, label, GRPC_SERVER_ERRORS),
+            ],
+            Self::IstioResponse => {
+                let grpc = "grpc_response_status";
+                let [redirect, client_error, unanswered, server_error] = http("0|499");
+                vec![
+                    (Success, label, ".*"),
+                    redirect,
+                    (ClientError, grpc, "[1-9].*"),
+                    client_error,
+                    unanswered,
+                    (Unanswered, grpc, GRPC_CANCELED),
+                    server_error,
+                    (ServerError, grpc, GRPC_SERVER_ERRORS),
+                ]
+            }
+            Self::LinkerdClassification => vec![
+                (Success, label, ".*"),
+                (Redirect, "status_code", REDIRECTS),
+                (ClientError, "grpc_status", "[1-9].*"),
                 (ClientError, "status_code", "[45].."),
                 (ServerError, label, "failure"),
             ],
@@ -216,10 +269,12 @@ impl Status {
     /// Selects the requests whose duration counts. A stream or a WebSocket lasts as long as its client wants.
     pub fn timed(self) -> String {
         let streams = match self {
-            Self::Http(_) | Self::IstioResponse => format!(r#",{}!="101""#, quote_label(self.label())),
+            Self::Http(_) | Self::OptionalHttp(..) | Self::IstioResponse => {
+                format!(r#",{}!="101""#, quote_label(self.label()))
+            }
             Self::Grpc(_) => r#",grpc_type!~"(?i).*stream(ing)?""#.to_owned(),
             Self::LinkerdClassification => String::new(),
         };
-        self.successful() + &streams
+        self.up_to(Redirect) + &streams
     }
 }
