@@ -77,6 +77,11 @@ impl PodCounts {
         self.total.saturating_sub(self.updated).max(0)
     }
 
+    /// Returns whether as many pods are available as a rolling update keeps by default.
+    pub fn keeps_capacity(&self) -> bool {
+        self.available > 0 && self.available >= self.desired - self.desired / 4
+    }
+
     /// Adds the counts to the best ones so far. Returns true if that is progress.
     pub fn record(&self, intent: Intent, updates: &mut Vec<UpdateProgress>) -> bool {
         let id = short_sha256(&format!("{} {}", self.template, intent.as_str()));

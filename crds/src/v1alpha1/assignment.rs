@@ -518,6 +518,9 @@ pub struct WorkloadObservation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub untested_config: Option<String>,
+    /// Whether an update is in progress, and each workload has at least three quarters of its pods available.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_capacity: bool,
     /// Whether a workload has no readiness probe, so that its pods are ready as soon as they start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_readiness_probe: bool,

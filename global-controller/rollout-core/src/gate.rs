@@ -16,8 +16,11 @@ mod requests;
 mod rule;
 mod serde_text;
 mod settings;
+pub(crate) mod shortfall;
 mod spec;
 pub(crate) mod success_rate;
+pub(crate) mod traffic;
+pub(crate) mod usual_shares;
 pub(crate) mod wilson;
 
 pub use address::{Address, AddressError, Origin};

@@ -238,6 +238,9 @@ async fn add_progress(applier: &Applier, assignment: &Assignment, footprint: &Fo
     let sets = read_pod_sets(&applier.client, footprint).await.unwrap_or_else(|_| footprint.pod_sets.clone());
     let mut all: Vec<PodCounts> = sets.into_iter().filter_map(|set| set.counts).collect();
     all.extend_from_slice(&footprint.remote_counts);
+    if let Some(observed) = assessment.workload.as_mut().filter(|_| assessment.outcome == ReportOutcome::Progressing) {
+        observed.keeps_capacity = !all.is_empty() && all.iter().all(PodCounts::keeps_capacity);
+    }
     if assignment.spec.manifests.is_some()
         && let Some(objects) = assessment.workload.as_ref().filter(|objects| objects.updated > 0)
     {

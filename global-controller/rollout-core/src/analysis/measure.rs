@@ -8,6 +8,7 @@ pub(crate) mod data_end;
 mod duration;
 mod errors;
 pub(crate) mod excuses;
+mod hang;
 pub(crate) mod measurement;
 mod pod_canary;
 pub(crate) mod preflight;

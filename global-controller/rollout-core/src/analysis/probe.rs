@@ -6,6 +6,7 @@ pub(crate) mod data_checks;
 pub(crate) mod due;
 pub(crate) mod images;
 pub(crate) mod late_members;
+mod missing_answers;
 pub(crate) mod names;
 pub(crate) mod old_version;
 pub(crate) mod preflight;

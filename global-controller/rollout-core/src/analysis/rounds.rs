@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{CheckResult, MeasurementRound, MetricRound, MetricUnit, QueryResult, Verdict};
 
-use super::measure::requests::count_requests;
+use super::measure::measurement::Measurement;
 use super::measure::series::prepare_measurement;
 use super::measure::values::checked_value;
-use super::probe::names::{QueryName, Results, Span};
+use super::probe::names::{QueryName, Span};
 use super::probe::request::{MeasurementRequest, SeriesProbe};
 use crate::common::{MemberName, RunNumber, Timestamp};
 use crate::gate::baseline::{DurationMeasurement, median};
@@ -123,10 +123,9 @@ fn build_metric_round(rule: &Rule, completed: &[&Shown<'_>]) -> MetricRound {
         } else if sample.verdict == Verdict::Fail && round.queries.is_empty() {
             round.queries.clone_from(&sample.queries);
         }
-        let Some(value) = chart_value(rule, Results::new(&probe.names, results)) else { continue };
-        let context =
-            prepare_measurement(request, probe, results).map_or(probe.context, |measurement| measurement.context);
-        let baseline = context.baseline.and_then(|baseline| match rule {
+        let Ok(measurement) = prepare_measurement(request, probe, results) else { continue };
+        let Some(value) = chart_value(rule, &measurement) else { continue };
+        let baseline = measurement.context.baseline.and_then(|baseline| match rule {
             Rule::SuccessRate { .. } => Some(baseline.requests.success_rate()),
             Rule::Duration { .. } => baseline.duration,
             _ => baseline.value,
@@ -194,10 +193,11 @@ fn empty_round(rule: &Rule) -> MetricRound {
 }
 
 /// Returns the value of a measurement, or `None` if there is no finite value.
-fn chart_value(rule: &Rule, results: Results<'_>) -> Option<f64> {
+fn chart_value(rule: &Rule, measurement: &Measurement<'_>) -> Option<f64> {
+    let results = measurement.results;
     let value = match rule {
         Rule::SuccessRate { .. } => {
-            count_requests(results, Span::Window).ok().filter(|all| all.total > 0.0)?.success_rate()
+            measurement.count_requests(Span::Window).ok().filter(|all| all.total > 0.0)?.success_rate()
         }
         Rule::Duration { .. } => results.number(QueryName::Duration(Span::Window))?,
         Rule::Values { condition, .. } => checked_value(condition, results.get(QueryName::Value)?)?,

@@ -6,7 +6,7 @@ use crds::StagePhase;
 
 use crate::analysis::assess::report::GateReport;
 use crate::common::MemberName;
-use crate::model::{Effect, Inputs, Payload, Rollout, RolloutState, Run, RunPhase};
+use crate::model::{Cause, Effect, Inputs, Payload, Rollout, RolloutState, Run, RunPhase};
 use crate::planning::approvals::inherit_approvals;
 use crate::planning::next_run::NextRun;
 use crate::planning::policy::previous_namespaces;
@@ -37,6 +37,11 @@ pub(crate) fn build_run(
     {
         info.commit.clear();
     }
+    // If v2 needs half as many requests, each attempt would be rolled back. The retry holds instead, and `resume` accepts that.
+    run.gating.waivers.silence = state.run().is_some_and(|last| {
+        last.revision == run.revision
+            && (last.gating.waivers.silence || matches!(last.cause(), Some(Cause::Unattributed(_))))
+    });
     run.rules = rollout.failures;
     run.follow_settings(rollout);
     run.pin_gates(inputs.gates.current_defaults());

@@ -6,7 +6,7 @@ use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, OnNoData, QueryLang
 use serde::{Deserialize, Serialize};
 
 use super::baseline::{BASELINE_SECONDS, Discovery};
-use super::queries::conventions::{Instrumentation, MEAN_SECONDS, cluster_data_end, quantile_of_means, slowdown_of};
+use super::queries::conventions::{BuiltInQueries, Instrumentation, MEAN_SECONDS, cluster_data_end, quantile_of_means, slowdown_of};
 use super::queries::discovery::SearchQuery;
 use super::queries::template::{QueryTarget, Template};
 use super::rule::Rule;
@@ -117,10 +117,10 @@ impl Metric {
         }
     }
 
-    /// Returns the query for the requests without a client or server error, if this is a success rate with built-in queries.
-    pub(crate) fn successful_template(&self, discovery: Discovery) -> Option<&'static Template> {
+    /// Returns the built-in queries, if this is a success rate that has them.
+    pub(crate) fn rate_queries(&self, discovery: Discovery) -> Option<&'static BuiltInQueries> {
         let instrumentation = self.instrumentation(discovery).filter(|_| self.rule.is_success_rate())?;
-        Some(&instrumentation.queries(self.measured_from()).successful)
+        Some(instrumentation.queries(self.measured_from()))
     }
 
     /// Returns the queries that search for a workload's instrumentation. Empty once it is known.

@@ -205,6 +205,9 @@ pub struct Waivers {
     pub failing_baseline: Option<Timestamp>,
     /// The members that may have less traffic than their baseline (rule 82).
     pub traffic: UpdatedBefore,
+    /// Whether missing answers only hold the run, because a user has retried it after an unattributed rollback (rule 82).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub silence: bool,
     /// The members whose canary pods may have no traffic (rule 90).
     pub canary_traffic: UpdatedBefore,
     /// The members that may be slower than their baseline (rule 82).

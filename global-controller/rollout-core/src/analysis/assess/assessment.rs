@@ -12,12 +12,12 @@ use super::sort::{SortedSeries, sort_series};
 use super::spreading::{Spreading, assess_unchanged};
 use super::table::{Action, StageFindings, UnchangedClusters, decide};
 use super::unreachable::find_unreachable_failure;
-use crate::analysis::series::list::list_unreachable_series;
+use crate::analysis::series::list::{list_unreachable_series, list_updating_series};
 use crate::analysis::series::run::AnalysisRun;
 use crate::analysis::series::state::Series;
 use crate::analysis::series::unchanged::UnchangedSample;
 use crate::gate::finding::Finding;
-use crate::gate::{DataEnd, Sample, SeriesKey};
+use crate::gate::{DataEnd, Sample, SeriesKey, View};
 use crate::model::run::subject::Subject;
 use crate::model::{Inputs, RolloutState, Run};
 
@@ -53,6 +53,7 @@ pub(super) struct Stage<'a> {
     sorted: OnceCell<SortedSeries<'a>>,
     unreachable: OnceCell<Vec<Series<'a>>>,
     unreachable_failure: OnceCell<Option<Series<'a>>>,
+    failed_updates: OnceCell<Vec<Series<'a>>>,
     ruling: OnceCell<Ruling>,
 }
 
@@ -128,11 +129,12 @@ impl<'a> Assessment<'a> {
         })
     }
 
-    /// Returns the series whose findings the table gets. Unreachable members can reject a stage, but do nothing else (rule 37).
+    /// Returns the series whose findings the table gets. Updating and unreachable members can fail, but do nothing else
+    /// (rules 23 and 37).
     pub fn ruled_series<'s>(&self, stage: &'s Stage<'a>) -> Vec<&'s Series<'a>> {
         let can_reject = self.concern() == Concern::Verdict && !stage.active.is_outweighed();
-        let unreachable = if can_reject { stage.unreachable_failure() } else { None };
-        stage.judged().iter().chain(unreachable).collect()
+        let unjudged = can_reject.then(|| stage.unjudged_failures());
+        stage.judged().iter().chain(unjudged.into_iter().flatten()).collect()
     }
 
     /// Returns what the table says about a stage. Other stages are no evidence for it: staging may pass what fails in all of prod.
@@ -149,6 +151,9 @@ impl<'a> Assessment<'a> {
 /// Returns the most that one sample can cause. `has_retry` says whether a member has failed once, and has yet to pass.
 fn find_concern(key: &SeriesKey, sample: &Sample, has_retry: impl Fn() -> bool) -> Concern {
     let history = &sample.history;
+    if key.view == View::Updating && !history.has_failed {
+        return Concern::None;
+    }
     let lacks_canary_requests = history.pod_limit.is_some() && sample.verdict == Verdict::NoData;
     let is_spreading = || history.finding.is_verdict() || (history.finding >= Finding::Suspect && has_retry());
     if history.has_failed || history.finding.holds() || lacks_canary_requests || (key.is_unchanged() && is_spreading())
@@ -167,6 +172,7 @@ impl<'a> Stage<'a> {
             sorted: OnceCell::new(),
             unreachable: OnceCell::new(),
             unreachable_failure: OnceCell::new(),
+            failed_updates: OnceCell::new(),
             ruling: OnceCell::new(),
         })
     }
@@ -185,10 +191,15 @@ impl<'a> Stage<'a> {
         self.unreachable.get_or_init(|| list_unreachable_series(&self.active, self.state, self.inputs))
     }
 
-    /// Returns one of those whose failure an outage of its cluster does not explain.
-    pub fn unreachable_failure(&self) -> Option<&Series<'a>> {
-        let find = || find_unreachable_failure(&self.active, self.unreachable(), self.state, self.inputs).cloned();
-        self.unreachable_failure.get_or_init(find).as_ref()
+    /// Returns the failed series of the members that are still updating, and one of an unreachable member that an outage of its
+    /// cluster does not explain.
+    pub fn unjudged_failures(&self) -> impl Iterator<Item = &Series<'a>> {
+        let Self { active, state, inputs, .. } = self;
+        let updating = self.failed_updates.get_or_init(|| {
+            list_updating_series(active, state, inputs).into_iter().filter(Series::exceeds_failure_limit).collect()
+        });
+        let find = || find_unreachable_failure(active, self.unreachable(), state, inputs).cloned();
+        updating.iter().chain(self.unreachable_failure.get_or_init(find))
     }
 
     /// Returns whether a user has accepted the failures of this stage, which a later one outweighs (rule 83).

@@ -50,12 +50,12 @@ pub(super) fn find_outside_pause<'a>(
     stages.find_map(|stage| stage.sorted().failed.first()).map(Failure::of)
 }
 
-/// Returns the failure of the unreachable members in a stage whose index `is_wanted` (rule 37).
-pub(super) fn find_on_unreachable<'a>(
+/// Returns a failure of the updating or unreachable members in a stage whose index `is_wanted` (rules 23 and 37).
+pub(super) fn find_unjudged<'a>(
     gate: &Assessment<'a>,
     subject: Subject,
     is_wanted: impl Fn(usize) -> bool,
 ) -> Option<Failure<'a>> {
     let mut stages = gate.stages_at_risk(subject).filter(|stage| is_wanted(stage.active.stage));
-    stages.find_map(|stage| stage.unreachable_failure()).map(Failure::of)
+    stages.find_map(|stage| stage.unjudged_failures().next()).map(Failure::of)
 }

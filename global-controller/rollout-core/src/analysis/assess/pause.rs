@@ -4,7 +4,7 @@ use crds::{OnNoData, Verdict};
 
 use super::alerts::{AlertDoubt, find_alert_doubt, has_alert_evidence};
 use super::assessment::{Assessment, Stage};
-use super::failure::{Failure, find_alerts, find_on_unreachable, find_outside_pause};
+use super::failure::{Failure, find_alerts, find_unjudged, find_outside_pause};
 use super::findings::{finding_of, pause_result_of};
 use super::sort::has_had_time_to_appear;
 use super::summary::{PassSummary, summarize_pass};
@@ -115,7 +115,7 @@ pub(super) fn find_outcome<'a>(gate: &Assessment<'a>) -> Outcome<'a> {
     let failure = find_alerts(gate, Subject::Run, can_reject)
         .or_else(|| find_failure_in_pause(gate.pause()?, gate.inputs.now))
         .or_else(|| find_outside_pause(gate, Subject::Run, can_reject))
-        .or_else(|| find_on_unreachable(gate, Subject::Run, can_reject));
+        .or_else(|| find_unjudged(gate, Subject::Run, can_reject));
     match (failure, gate.pause()) {
         (Some(failure), _) => Outcome::Failed(failure),
         (None, Some(pause)) => Outcome::InPause(assess_pause(gate, pause)),

@@ -27,7 +27,7 @@ pub(crate) enum Rollback<'a> {
 pub(crate) enum Rejection<'a> {
     /// The revision is the cause.
     Failed(Failure<'a>),
-    /// A cluster with a pod canary has lost its traffic. Its users may only have been moved away (rule 90).
+    /// The only evidence is that answers are missing. The users may have been moved away (rule 82).
     LostTraffic(Failure<'a>),
     /// The clusters without the revision fail too.
     Spreading(Failure<'a>, Spreading<'a>),
@@ -95,7 +95,7 @@ fn find_in_stage<'a>(gate: &Assessment<'a>, stage: &Stage<'a>) -> Option<Rollbac
                 updated: findings.updated.len() + findings.rolled_back,
             }));
         }
-        (Action::Reject, Some(series)) if series.has_lost_traffic_beside_canary() => {
+        (Action::Reject, Some(series)) if series.has_failed_by_silence() => {
             Rejection::LostTraffic(Failure::of(series))
         }
         (Action::Reject, quoted) => Rejection::Failed(Failure::of(quoted?)),
@@ -120,7 +120,10 @@ fn reject_after_rollback<'a>(
 /// Returns the failed series that best explains a rollback. The evidence of a pod canary is not diluted by the old pods.
 fn select_evidence<'a, 'b>(failed: &[&'a Series<'b>]) -> Option<&'a Series<'b>> {
     failed.iter().copied().min_by_key(|series| {
-        (!series.attempt.has_failed_once(), !series.has_lost_traffic_beside_canary(), series.scope != PodScope::Canary)
+        let is_beside_canary = series.scope == PodScope::Mixed;
+        // If all pods have lost their requests, what the canary shows is only a symptom. Other silence is the weakest evidence.
+        let rank = if series.has_failed_by_silence() { 2 * u8::from(!is_beside_canary) } else { 1 };
+        (!series.attempt.has_failed_once(), rank, series.scope != PodScope::Canary)
     })
 }
 

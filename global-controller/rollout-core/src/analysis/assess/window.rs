@@ -4,7 +4,7 @@ use crds::{RollbackMode, Verdict};
 
 use super::alerts::{AlertDoubt, find_alert_doubt, has_alert_evidence};
 use super::assessment::{Assessment, Stage};
-use super::failure::{Failure, find_alerts, find_on_unreachable, find_outside_pause};
+use super::failure::{Failure, find_alerts, find_unjudged, find_outside_pause};
 use super::hold::{Hold, find_table_hold};
 use crate::analysis::series::state::Series;
 use crate::gate::QueryEvidence;
@@ -99,7 +99,7 @@ fn find_problem<'a>(gate: &Assessment<'a>, is_wanted: impl Fn(usize) -> bool) ->
     }
     find_alerts(gate, Subject::Window, &is_wanted)
         .or_else(|| find_outside_pause(gate, Subject::Window, &is_wanted))
-        .or_else(|| find_on_unreachable(gate, Subject::Window, &is_wanted))
+        .or_else(|| find_unjudged(gate, Subject::Window, &is_wanted))
         .map(WindowProblem::Failure)
 }
 

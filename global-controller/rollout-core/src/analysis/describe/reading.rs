@@ -10,7 +10,9 @@ use crate::analysis::measure::reading::{
     Reading, Shortfall, Unusable, ValuesReading,
 };
 use crate::common::{TimeDelta, format};
-use crate::gate::baseline::{DurationMeasurement, Responses};
+use crate::gate::baseline::{DurationMeasurement};
+use crate::gate::traffic::{Responses};
+use crate::gate::shortfall::OtherCause;
 use crate::gate::{RateLimits, Requests};
 
 /// The maximum length of the part of the evidence that can quote an untrusted response, in characters.
@@ -159,19 +161,26 @@ fn describe_baseline(rate: &RateReading) -> String {
 }
 
 /// Compares the successful requests with their usual rate.
-fn describe_shortfall(&Shortfall { responses, usual_rate, has_new_client_errors }: &Shortfall) -> String {
-    let Responses { seconds, total, successful, client_errors } = responses;
+fn describe_shortfall(shortfall: &Shortfall) -> String {
+    let Shortfall { responses, usual_rate, has_new_client_errors, is_redirected, other_cause, whole } = *shortfall;
+    let Responses { seconds, total, successful, client_errors, .. } = responses;
     let rate = |per_second: f64| format_number((per_second * 100.0).round() / 100.0);
-    let comparison =
-        format!("{} successful requests per second, baseline {}", rate(successful / seconds), rate(usual_rate));
+    let mut parts = Vec::new();
     if client_errors > successful || has_new_client_errors {
-        return format!(
-            "{} of {} requests got client errors; {comparison}",
-            format_rate(client_errors / total),
-            total.round()
-        );
+        let kind = if is_redirected { "more redirects than usual" } else { "client errors" };
+        parts.push(format!("{} of {} requests got {kind}", format_rate(client_errors / total), total.round()));
     }
-    comparison
+    parts.push(format!("{} successful requests per second, baseline {}", rate(successful / seconds), rate(usual_rate)));
+    parts.extend(whole.map(|all| format!("all pods together answer {}, baseline {}", rate(all.rate), rate(all.usual_rate))));
+    parts.extend(other_cause.map(|cause| {
+        match cause {
+            OtherCause::Moved => "other clusters have gained about as many",
+            OtherCause::Shared => "clusters without the revision have lost requests too",
+            OtherCause::Renamed => "the new pods may have other metric names",
+        }
+        .to_owned()
+    }));
+    parts.join("; ")
 }
 
 /// Formats a duration as "mean 40ms, baseline 20ms", with the limit and the excuse or the advice if it is too slow.
@@ -202,9 +211,10 @@ fn describe_excuse(excuse: Excuse) -> String {
             format!("the old pods are at {}, so the revision may not be the cause", format_rate(old.success_rate()))
         }
         Excuse::FailedBeforeCanary(before) => {
-            format!("these pods were at {} before the canary", format_rate(before.success_rate()))
+            format!("these pods were at {} before the update", format_rate(before.success_rate()))
         }
         Excuse::Burst => "tolerated unless it lasts over 10m, recurs or falls below 95%".to_owned(),
+        Excuse::StillUpdating => "tolerated while the pods are replaced".to_owned(),
         Excuse::Recovering => "it was above that a moment ago".to_owned(),
         Excuse::WarmUp(remaining) => tolerate("a warm-up", remaining),
         Excuse::Spike(remaining) => tolerate("temporary", remaining),

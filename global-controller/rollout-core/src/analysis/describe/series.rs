@@ -97,6 +97,7 @@ pub(crate) fn describe_failed_series(series: &Series<'_>) -> String {
         (false, _) if series.judged_member().is_some() && series.attempt.has_failed_once() => {
             ", for the second time in this run"
         }
+        (false, _) if series.is_updating() => " during its update",
         (false, _) => "",
     };
     let location = format_location(series);

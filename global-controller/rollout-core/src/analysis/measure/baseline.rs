@@ -8,10 +8,10 @@ use super::values::checked_value;
 use crate::analysis::probe::names::{QueryName, Results, Span};
 use crate::analysis::probe::preflight_check::{BaselineProbe, ProbeKind, RECENT_SECONDS, RateProbe};
 use crate::common::{TimeDelta, Timestamp};
-use crate::gate::baseline::{
-    BaselinePeriod, COMPARABLE_FOR, DurationMeasurement, SCANNED_PER_ERROR, SIGNIFICANT_REQUESTS,
-};
+use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, DurationMeasurement};
+use crate::gate::traffic::{SCANNED_PER_ERROR, SIGNIFICANT_REQUESTS};
 use crate::gate::success_rate::OUTAGE_FAILURE_RATE;
+use crate::gate::usual_shares::UsualShares;
 use crate::gate::{Baseline, Instrumentation, Metric, Requests, wilson};
 
 /// The share of the timed requests that must have succeeded. Errors are often fast, so their fix would look slow.
@@ -19,7 +19,7 @@ const MIN_SUCCESSFUL_SHARE: f64 = 0.75;
 /// Below this many requests per second, the time between two scrapes has too few to show that traffic has fallen.
 const MIN_CURRENT_RATE: f64 = 1.0;
 /// The share of the average traffic above which the rate between two scrapes is only noise.
-const FALLEN_SHARE: f64 = 0.7;
+pub(super) const FALLEN_SHARE: f64 = 0.7;
 
 /// What a preflight shows about one series.
 pub(crate) struct BaselineReading {
@@ -177,7 +177,14 @@ impl RateResults<'_> {
             }
             _ => seconds,
         };
-        let client_errors = (period.requests.total - period.requests.failed - successful).max(0.0);
+        let good = period.requests.total - period.requests.failed;
+        let answered = results.count(QueryName::Answered(Span::Window));
+        let client_errors = (answered.unwrap_or(good) - successful).max(0.0);
+        let share = |requests: f64| (requests / period.requests.total).clamp(0.0, 1.0);
+        let shares = answered.zip(results.count(QueryName::Direct)).map(|(answered, direct)| UsualShares {
+            unanswered: share(good - answered),
+            redirects: share(successful - direct),
+        });
         // Traffic that has fallen just before the update did not fall because of it.
         let current_rate = results.number(QueryName::CurrentRate).unwrap_or(0.0).max(MIN_CURRENT_RATE);
         let average_rate = successful / seconds;
@@ -186,6 +193,8 @@ impl RateResults<'_> {
         BaselinePeriod {
             successful_rate: if successful >= MIN_REQUESTS { usual_rate } else { 0.0 },
             client_error_rate: client_errors / seconds,
+            shares,
+            usual_fall: results.number(QueryName::UsualFall).map_or(0.0, |factor| (1.0 - factor).max(0.0)),
             duration: duration.filter(|_| is_timed),
             ..period
         }

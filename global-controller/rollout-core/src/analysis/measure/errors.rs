@@ -6,13 +6,13 @@ use super::excuses::{excuse_errors, excuse_failed_test};
 use super::measurement::Measurement;
 use super::pod_canary::check_gross_faults;
 use super::reading::{BadValue, ComparedWith, ErrorReading, MIN_REQUESTS, Margin, RateReading, Reading, Unusable};
-use super::requests::count_requests;
 use super::traffic::{find_silence, read_traffic};
 use crate::analysis::probe::names::{QueryName, Span};
 use crate::analysis::probe::request::Observed;
 use crate::analysis::series::state::PodScope;
 use crate::analysis::series::timing::SCRAPE_INTERVAL;
 use crate::common::{TimeDelta, Timestamp};
+use crate::gate::shortfall::OtherCause;
 use crate::gate::{RateLimits, RateTest, Requests, SeriesHistory, Template};
 
 pub(super) fn read_rate(measurement: &Measurement<'_>, limits: RateLimits, history: &mut SeriesHistory) -> Reading {
@@ -26,9 +26,10 @@ pub(super) fn read_rate(measurement: &Measurement<'_>, limits: RateLimits, histo
     if let Some(found) = found.filter(|found| Some(*found) != metric.instrumentation(history.discovery)) {
         history.discovery.found = Some(found);
         history.counted_at = Some(at);
+        history.traffic.other_cause = context.is_updating().then_some(OtherCause::Renamed);
         return Reading::Discovered(found);
     }
-    let (window, errors) = match count_requests(results, Span::Window) {
+    let (window, errors) = match measurement.count_requests(Span::Window) {
         Ok(window) => (window, read_errors(measurement, limits, history, window)),
         Err(Unusable::Total(BadValue::NoSeries)) => {
             // The revision may have renamed its metrics.
@@ -60,9 +61,9 @@ fn read_errors(
     history: &mut SeriesHistory,
     window: Requests,
 ) -> ErrorReading {
-    let Measurement { context, results, at, .. } = *measurement;
+    let Measurement { context, at, .. } = *measurement;
     let budget = 1.0 - limits.minimum.ratio();
-    if let Some(excuse) = excuse_errors(window, count_requests(results, Span::OldPods).ok(), budget, &context, history)
+    if let Some(excuse) = excuse_errors(window, measurement.count_requests(Span::OldPods).ok(), budget, &context, history)
     {
         // The first errors of an outage may have been counted before the old pods showed it.
         history.rate = RateTest::default();
@@ -87,8 +88,8 @@ fn read_errors(
         Verdict::NoData => ErrorReading::NoRequests { earlier: history.rate.find_failures() },
         Verdict::Fail => {
             // If the new pods have been scraped just once, the later half of the window may have too few requests.
-            let recent = count_requests(results, Span::Recent).ok().filter(|recent| recent.total >= window.total / 4.0);
-            let excuse = excuse_failed_test(window, recent.unwrap_or(window), at, &context, history);
+            let recent = measurement.count_requests(Span::Recent).ok().filter(|recent| recent.total >= window.total / 4.0);
+            let excuse = excuse_failed_test(window, recent.unwrap_or(window), measurement, history);
             ErrorReading::Failing { requests, excuse }
         }
     }

@@ -7,6 +7,7 @@
 //! | No evidence | Chance or the unspent error budget explains the errors, or there are too few requests | `RateTest` |
 //! | | The query fails, the instrumentation has changed, or only the errors are scraped yet | `errors.rs` |
 //! | | The duration has no baseline or no timed requests, rose by under 5 ms, or an hour after the update | `duration.rs`, `series/list.rs` |
+//! | | Requests go unanswered or are redirected about as often as before the update | `UsualShares` |
 //! | | Client errors come on top of the usual traffic, or the traffic declines gradually | `TrafficTest` |
 //! | | A pod canary is too quiet for anything but a gross fault | `pod_canary.rs` |
 //! | | A promotion, a retry or an edit has replaced the pods or the gate, which discards the evidence | `continue_history` in `series.rs` |
@@ -14,6 +15,7 @@
 //! | Not this revision | The pods drain, and belong to another revision | `probe/revision_pods.rs` |
 //! | | The pods beside a canary were as slow or as idle just before it | `pod_canary.rs` |
 //! | | The traffic beside a canary has only dipped, or its series have a gap | `traffic.rs` |
+//! | | Answers are missing, but the traffic is thin or varies as much, or other clusters have gained or lost as many | `hang.rs` |
 //! | | A fleet-wide rate also measures a later revision | `Series::is_ambiguous` |
 //! | | The member is unreachable, and may be going down | `assess/unreachable.rs` |
 //! | Not measured | The member is unhealthy, scaled to zero, or silent and cordoned, or the workload is idle beside a busy one | `assess/sort.rs` |
@@ -21,15 +23,18 @@
 //! | Only reported | A later stage has passed a pause | `Run::has_later_evidence` |
 //! | | A rollback window has nothing to return to | `assess/window.rs` |
 //! | | The store is not trusted after a loss | `decide/judge.rs` |
-//! | A user's choice | `initialDelay`, `failureLimit`, `maxPause`, `maxSlowdown` or `resume` | `AnalysisSchedule`, `Waivers` |
+//! | A user's choice | `initialDelay`, `failureLimit`, `maxPause`, `maxSlowdown`, `resume`, or `retry` after missing answers | `AnalysisSchedule`, `Waivers` |
 //! | | `defaultGate: false`, `timerOnly` or `rollback.mode: Manual` | `series/run.rs`, `decide/judge.rs` |
 //!
 //! What a failure then does is up to `assess/table.rs`. `assess/findings.rs` says which undecided clusters a step leaves behind.
 
+use super::measurement::Measurement;
+use crate::analysis::probe::names::QueryName;
 use crate::analysis::probe::request::SeriesContext;
 use crate::analysis::series::state::PodScope;
-use crate::common::{TimeDelta, Timestamp};
-use crate::gate::baseline::{DurationMeasurement, ObservedPods, Slowness};
+use crate::common::TimeDelta;
+use crate::gate::baseline::{DurationMeasurement, Slowness};
+use crate::gate::traffic::{ObservedPods};
 use crate::gate::{Requests, SeriesHistory, wilson};
 
 /// How many times the error rate of the old pods, or of the baseline, a series may have from the same cause. Pods are
@@ -37,6 +42,8 @@ use crate::gate::{Requests, SeriesHistory, wilson};
 const SHARED_ERROR_FACTOR: f64 = 2.0;
 /// The share of the updated clusters that can have a spike in their duration at the same time by chance.
 const ROUTINE_SLOW_SHARE: f64 = 0.2;
+/// The most errors per second that the probes of a pod may get before it is ready. The gate cannot recognize all probes.
+const PROBES_PER_SECOND: f64 = 0.55;
 
 /// Why a measurement that is beyond its limit does not fail.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -47,6 +54,8 @@ pub(crate) enum Excuse {
     FailedBeforeCanary(Requests),
     /// The member has passed and nothing waits for it, and the errors may be a short burst (rule 83).
     Burst,
+    /// The member is still being updated, and the errors may be those of pods that start or stop (rule 23).
+    StillUpdating,
     /// The duration is within its limit, but was above it a moment ago.
     Recovering,
     /// The member has been slow since its update, and may still be warming up for this long.
@@ -99,7 +108,7 @@ pub(crate) fn excuse_errors(
 /// Returns the requests of a series' pods before their canary, if they clearly missed the minimum.
 fn find_earlier_errors(context: &SeriesContext, budget: f64) -> Option<Requests> {
     // The canary of a Deployment has no past of its own.
-    if context.scope == PodScope::Updated || matches!(context.pods, ObservedPods::Canary(_)) {
+    if (context.scope == PodScope::Updated && !context.is_updating()) || matches!(context.pods, ObservedPods::Canary(_)) {
         return None;
     }
     let baseline = context.baseline.map(|baseline| baseline.requests);
@@ -111,12 +120,16 @@ fn find_earlier_errors(context: &SeriesContext, budget: f64) -> Option<Requests>
 pub(crate) fn excuse_failed_test(
     window: Requests,
     recent: Requests,
-    at: Timestamp,
-    context: &SeriesContext,
+    measurement: &Measurement<'_>,
     history: &mut SeriesHistory,
 ) -> Option<Excuse> {
-    let is_burst = context.has_passed && history.bursts.excuses(at) && !history.rate.is_outage(window, recent);
-    is_burst.then_some(Excuse::Burst)
+    let Measurement { context, results, at, .. } = *measurement;
+    let is_outage = history.rate.is_outage(window, recent);
+    if context.is_updating() {
+        let exceeds_probes = results.number(QueryName::WorstPod).is_some_and(|rate| rate > PROBES_PER_SECOND);
+        return (!is_outage || !exceeds_probes).then_some(Excuse::StillUpdating);
+    }
+    (context.has_passed && history.bursts.excuses(at) && !is_outage).then_some(Excuse::Burst)
 }
 
 /// Returns why a member that is slow does not fail (rule 82).

@@ -1,10 +1,13 @@
 //! The results of one measurement, with what is needed to read them.
 
-use crate::analysis::probe::names::Results;
+use super::reading::Unusable;
+use super::requests::count_requests;
+use crate::analysis::probe::names::{QueryName, Results, Span};
 use crate::analysis::probe::request::SeriesContext;
 use crate::analysis::series::timing::SCRAPE_INTERVAL;
 use crate::common::{TimeDelta, Timestamp};
-use crate::gate::Metric;
+use crate::gate::usual_shares::{UsualShares, count_unusual};
+use crate::gate::{Metric, Requests};
 
 /// The results of one measurement of a series.
 #[derive(Clone, Copy)]
@@ -19,6 +22,19 @@ pub(crate) struct Measurement<'a> {
 }
 
 impl Measurement<'_> {
+    pub fn usual_shares(&self) -> UsualShares {
+        self.context.baseline.and_then(|baseline| baseline.shares).unwrap_or(UsualShares::UNKNOWN)
+    }
+
+    /// Returns the requests of a span. Of those without an answer, the usual share is no evidence, and the others have failed.
+    pub fn count_requests(&self, span: Span) -> Result<Requests, Unusable> {
+        let Requests { total, failed } = count_requests(self.results, span)?;
+        let unanswered =
+            self.results.count(QueryName::Answered(span)).map_or(0.0, |answered| (total - failed - answered).max(0.0));
+        let unusual = count_unusual(unanswered, total, self.usual_shares().unanswered);
+        Ok(Requests { total: total - unanswered + unusual, failed: failed + unusual })
+    }
+
     /// Returns the length of a success rate's window.
     pub fn window(&self) -> TimeDelta {
         let schedule = self.metric.schedule;

@@ -2,6 +2,7 @@
 
 use crds::Verdict;
 
+use super::baseline::FALLEN_SHARE;
 use super::measurement::Measurement;
 use super::reading::{ErrorReading, QuietReading, Unusable};
 use super::requests::count_requests;
@@ -10,7 +11,8 @@ use crate::analysis::probe::request::SeriesContext;
 use crate::analysis::series::quiet::{MIN_TIMED_REQUESTS, QUIET_REQUESTS};
 use crate::analysis::series::state::PodScope;
 use crate::common::TimeDelta;
-use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, ObservedPods};
+use crate::gate::baseline::{BaselinePeriod, DurationMeasurement};
+use crate::gate::traffic::{ObservedPods};
 use crate::gate::{Metric, RateLimits, Requests, SeriesHistory};
 
 /// How long a quiet canary may have nothing but errors. At one request per minute to eleven pods, five errors would take an
@@ -106,7 +108,7 @@ impl EarlierRequests {
         context.before_update = Some(requests).filter(|requests| requests.total > 0.0);
         if let Some(baseline) = &mut context.baseline {
             let rate = self.successful / metric.schedule.rate_window().as_secs_f64();
-            if rate < baseline.successful_rate / 2.0 {
+            if rate < FALLEN_SHARE * baseline.successful_rate {
                 baseline.successful_rate = rate;
             }
             let limit = baseline.duration.zip(metric.rule.max_slowdown());

@@ -3,8 +3,10 @@
 use crds::Verdict;
 
 use super::excuses::Excuse;
-use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, Responses};
+use crate::gate::baseline::{BaselinePeriod, DurationMeasurement};
+use crate::gate::traffic::{Responses};
 use crate::gate::finding::Finding;
+use crate::gate::shortfall::OtherCause;
 use crate::gate::{Condition, Instrumentation, RateLimits, Requests};
 
 /// The fewest requests that make a baseline, or a passing finding.
@@ -149,6 +151,18 @@ pub(crate) struct Shortfall {
     /// The successful requests per second that the measured pods should get.
     pub usual_rate: f64,
     pub has_new_client_errors: bool,
+    /// Whether most of those are redirects.
+    pub is_redirected: bool,
+    pub other_cause: Option<OtherCause>,
+    /// Set for a canary.
+    pub whole: Option<WholeWorkload>,
+}
+
+/// The requests per second to the canary and the old pods together.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct WholeWorkload {
+    pub rate: f64,
+    pub usual_rate: f64,
 }
 
 /// One measurement of the mean duration (rule 82).

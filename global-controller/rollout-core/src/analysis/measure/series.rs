@@ -13,7 +13,7 @@ use super::values::read_values;
 use crate::analysis::probe::names::{QueryName, Results, Span};
 use crate::analysis::probe::request::{MeasurementRequest, SeriesContext, SeriesProbe};
 use crate::common::TimeDelta;
-use crate::gate::baseline::TrafficFinding;
+use crate::gate::traffic::{TrafficFinding};
 use crate::gate::evidence::sample::{RECOVERY_PASSES, store_queries};
 use crate::gate::finding::Finding;
 use crate::gate::{RateLimits, Rule, Sample, SeriesHistory};
@@ -138,7 +138,7 @@ fn count_reading(
     let queries = match verdict {
         Verdict::Pass => Vec::new(),
         // `good` includes client errors, so it does not show this failure.
-        Verdict::Fail if history.traffic.finding == TrafficFinding::Refused => {
+        Verdict::Fail if matches!(history.traffic.finding, TrafficFinding::Refused | TrafficFinding::Lost) => {
             let shown = [QueryName::Successful(Span::Window), QueryName::Total(Span::Window)];
             store_queries(shown.into_iter().filter_map(|name| request.find_query(name)))
         }

@@ -2,12 +2,15 @@
 
 use crds::Verdict;
 
+use super::hang::{Hang, find_hang, read_whole_workload};
 use super::measurement::Measurement;
 use super::reading::{ErrorReading, Shortfall, TrafficReading};
 use crate::analysis::probe::names::{QueryName, Span};
 use crate::analysis::series::state::PodScope;
 use crate::common::TimeDelta;
-use crate::gate::baseline::{COLLAPSE_PERIOD, Responses, SIGNIFICANT_REQUESTS, Strictness, TrafficFinding};
+use crate::gate::traffic::{COLLAPSE_PERIOD, Responses, SIGNIFICANT_REQUESTS, Strictness, TrafficFinding, TrafficTest};
+use crate::gate::baseline::COMPARABLE_FOR;
+use crate::gate::usual_shares::count_unusual;
 use crate::gate::finding::Finding;
 use crate::gate::{Requests, SeriesHistory};
 
@@ -53,7 +56,7 @@ pub(super) fn read_traffic(
     let baseline = context.baseline.as_ref()?;
     let successful = results.get(QueryName::Successful(Span::Window))?;
     if let Err(reason) = successful.values() {
-        let has_dropped = history.traffic.finding == TrafficFinding::Dropped;
+        let has_dropped = history.traffic.has_dropped();
         return Some(TrafficReading { finding: Finding::Pending, has_dropped, shortfall: Err(reason.to_owned()) });
     }
     // A shorter window may have only one scrape, and is then empty too. If that counted toward a collapse, one more
@@ -62,49 +65,99 @@ pub(super) fn read_traffic(
     if !has_full_window && successful.first_number().is_none() && window.total <= 0.0 {
         return None;
     }
+    // While too few pods are available, nothing is expected of them.
+    if context.is_updating() && !context.may_fail_by_silence {
+        history.traffic = TrafficTest::default();
+        return None;
+    }
     history.traffic.has_gap |= has_full_window && successful.first_number().is_none();
-    let successful = successful.first_number().unwrap_or(0.0);
-    let seconds = measurement.window().max(TimeDelta::from_secs(1)).as_secs_f64();
-    let client_errors = (window.total - window.failed - successful).max(0.0);
-    let responses = Responses { seconds, total: window.total, successful, client_errors };
+    let (responses, redirects) = count_responses(measurement, window, successful.first_number().unwrap_or(0.0));
     // If the baseline is from noon and the update at night, a drop did not come with the update.
     history.traffic.has_served |= context.is_baseline_stale;
-    let new_seconds = seconds.min(f64::from(metric.schedule.interval_seconds));
-    let strictness = if context.has_passed || context.is_baseline_stale {
-        Strictness::Lenient
-    } else if context.is_unchanged() {
-        Strictness::Unchanged
-    } else {
-        Strictness::Updated
-    };
+    let new_seconds = responses.seconds.min(f64::from(metric.schedule.interval_seconds));
+    let strictness = find_strictness(measurement);
     history.traffic.observe(responses, new_seconds, baseline, context.pods, strictness);
     // A few long-lived connections may be all that a quiet service has. Client errors still count.
-    if context.is_quiet && context.scope == PodScope::Canary && client_errors <= successful {
+    if context.is_quiet && context.scope == PodScope::Canary && responses.client_errors <= responses.successful {
         history.traffic.finding = TrafficFinding::Usual;
         return None;
     }
-    history.traffic.has_served |= history.traffic.finding == TrafficFinding::Usual && age >= SERVED_AFTER;
-    let has_new_client_errors = baseline.has_fewer_client_errors_than(client_errors, window.total);
-    // A dip beside a scanner also counts as a drop, but most users are still served.
-    let is_dip = has_new_client_errors && successful > history.traffic.usual_rate * seconds / 2.0;
-    let is_beside_canary = context.scope == PodScope::Mixed && !is_dip;
-    let finding = match history.traffic.finding {
-        TrafficFinding::Refused => Finding::Failing,
-        TrafficFinding::Usual => return None,
-        TrafficFinding::Doubtful | TrafficFinding::Dropped if !context.may_hold => return None,
-        // A revision can rename its own metrics, but not those of the old pods. Either their requests hang, or the users
-        // were moved away, and removing the canary is the cheapest way to find out.
-        TrafficFinding::Dropped if is_beside_canary && has_full_window && !history.traffic.has_gap => Finding::Failing,
-        TrafficFinding::Dropped if context.is_unchanged() && history.traffic.has_gap => Finding::NoData,
-        TrafficFinding::Dropped => Finding::LostTraffic,
-        TrafficFinding::Doubtful if has_new_client_errors => Finding::Suspect,
-        TrafficFinding::Doubtful => Finding::Pending,
+    if history.traffic.finding == TrafficFinding::Usual {
+        history.traffic.has_served |= age >= SERVED_AFTER && !context.is_updating();
+        return None;
+    }
+    let has_new_client_errors = baseline.has_fewer_client_errors_than(responses.client_errors, window.total);
+    let hang = if strictness >= Strictness::Updated { find_hang(measurement, baseline, responses, history) } else { Hang::Unproven };
+    let finding = judge_traffic(measurement, responses, has_new_client_errors, hang, &mut history.traffic)?;
+    let shortfall = Shortfall {
+        responses,
+        usual_rate: history.traffic.usual_rate * context.pods.share(),
+        has_new_client_errors,
+        is_redirected: 2.0 * redirects > responses.client_errors,
+        other_cause: history.traffic.other_cause,
+        whole: read_whole_workload(measurement),
     };
-    let usual_rate = history.traffic.usual_rate * context.pods.share();
-    let has_dropped = history.traffic.finding == TrafficFinding::Dropped;
-    Some(TrafficReading {
-        finding,
-        has_dropped,
-        shortfall: Ok(Shortfall { responses, usual_rate, has_new_client_errors }),
+    Some(TrafficReading { finding, has_dropped: history.traffic.has_dropped(), shortfall: Ok(shortfall) })
+}
+
+/// Returns the responses in the `window`, and how many of their client errors are redirects.
+fn count_responses(measurement: &Measurement<'_>, window: Requests, successful: f64) -> (Responses, f64) {
+    let redirects = measurement.results.count(QueryName::Direct).map_or(0.0, |direct| successful - direct);
+    let redirects = count_unusual(redirects, window.total, measurement.usual_shares().redirects);
+    let successful = successful - redirects;
+    let all_pods = measurement.count_requests(Span::AllPods).ok().filter(|_| measurement.context.scope != PodScope::Canary);
+    let responses = Responses {
+        seconds: measurement.window().max(TimeDelta::from_secs(1)).as_secs_f64(),
+        total: window.total,
+        successful,
+        client_errors: (window.total - window.failed - successful).max(0.0),
+        draining: all_pods.map_or(0.0, |all| (all.total - window.total).max(0.0)),
+    };
+    (responses, redirects)
+}
+
+fn find_strictness(Measurement { context, age, .. }: &Measurement<'_>) -> Strictness {
+    if context.has_passed || context.is_baseline_stale {
+        Strictness::Lenient
+    } else if context.is_unchanged() {
+        Strictness::Unchanged
+    } else if context.is_updating() {
+        Strictness::Updating
+    } else if *age > COMPARABLE_FOR || context.is_in_window() {
+        Strictness::Updated
+    } else {
+        Strictness::Recent
+    }
+}
+
+/// Returns the finding of a test whose latest `responses` lack answers, unless a user has accepted that.
+fn judge_traffic(
+    measurement: &Measurement<'_>,
+    responses: Responses,
+    has_new_client_errors: bool,
+    hang: Hang,
+    traffic: &mut TrafficTest,
+) -> Option<Finding> {
+    let context = measurement.context;
+    // A dip beside a scanner also counts as a drop, but most users are still served.
+    let is_dip = has_new_client_errors && responses.successful > traffic.usual_rate * responses.seconds / 2.0;
+    // A revision can rename its own metrics, but not those of the old pods. Unless other clusters have got their users, removing
+    // the canary is the cheapest way to find out whether it has hung them.
+    let has_hung_old_pods = context.scope == PodScope::Mixed
+        && measurement.has_full_window()
+        && !traffic.has_gap
+        && traffic.other_cause != Some(OtherCause::Moved);
+    Some(match traffic.finding {
+        TrafficFinding::Refused => Finding::Failing,
+        _ if !context.may_hold => return None,
+        TrafficFinding::Dropped if !is_dip && (hang == Hang::Proven || has_hung_old_pods) => {
+            traffic.finding = TrafficFinding::Lost;
+            Finding::Failing
+        }
+        TrafficFinding::Dropped if hang == Hang::Likely => Finding::Silent,
+        TrafficFinding::Dropped if context.is_unchanged() && traffic.has_gap => Finding::NoData,
+        TrafficFinding::Dropped => Finding::LostTraffic,
+        _ if has_new_client_errors => Finding::Suspect,
+        _ => Finding::Pending,
     })
 }

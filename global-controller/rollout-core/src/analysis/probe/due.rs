@@ -6,7 +6,7 @@ use super::cancel::add_cancellations;
 use super::request::DueMeasurements;
 use super::schedule::add_series;
 use super::{late_members, preflight, recheck, unchanged};
-use crate::analysis::series::list::{list_series, list_unreachable_series};
+use crate::analysis::series::list::{list_series, list_unreachable_series, list_updating_series};
 use crate::analysis::series::run::AnalysisRun;
 use crate::analysis::series::unchanged::UnchangedSample;
 use crate::analysis::sources::missing_source_in_run;
@@ -58,9 +58,9 @@ fn add_gates(run: &Run, state: &RolloutState, inputs: &Inputs, in_use: &mut InUs
     }
     let sample = UnchangedSample::of(run, state, inputs);
     for active in &stages {
-        // Clusters that may be down must not change how the others are judged, so the two sets are measured apart.
-        for all_series in [list_series(active, state, inputs), list_unreachable_series(active, state, inputs)] {
-            add_series(active, all_series, &sample.members, state, inputs, &mut in_use.series, due);
+        // Clusters that may be down must not change how the others are judged, so the sets are measured apart.
+        for list in [list_series, list_updating_series, list_unreachable_series] {
+            add_series(active, list(active, state, inputs), &sample, state, inputs, &mut in_use.series, due);
         }
     }
     in_use.series.extend(unchanged::add_due(&sample, due).into_iter().map(|key| (key, run.analysis_id())));
@@ -90,7 +90,7 @@ fn list_obsolete(in_use: &InUse, latest: &Run, state: &RolloutState, inputs: &In
     let has_recheck = latest.recheck().is_some();
     let series = series.iter().filter(|(key, sample)| match key.view {
         View::Updated => !in_use.analyses.contains(&sample.history.analysis) && !in_use.series.contains_key(key),
-        View::Unreachable | View::Unchanged(_) => !in_use.series.contains_key(key),
+        View::Updating | View::Unreachable | View::Unchanged(_) => !in_use.series.contains_key(key),
         View::Recheck => !has_recheck,
     });
     let preflights = preflights.iter().filter(|(key, preflight)| match key.unchanged_in {

@@ -17,7 +17,9 @@ pub(crate) enum Span {
     LastDay,
     /// Those of the old pods beside a canary.
     OldPods,
-    /// Those of the series' own pods before their canary.
+    /// Those of all pods of the workload, if the series selects only some.
+    AllPods,
+    /// Those of the series' own pods before their canary or their update.
     BeforeCanary,
     /// Those that show how a member is doing just before its update.
     Current,
@@ -32,6 +34,14 @@ pub(crate) enum QueryName {
     Total(Span),
     /// The requests without a client or server error.
     Successful(Span),
+    /// The requests without a server error that got an answer.
+    Answered(Span),
+    /// The successful requests in the window that were not redirected.
+    Direct,
+    /// The most requests per second that one pod fails.
+    WorstPod,
+    /// The factor to which the requests often fall by themselves.
+    UsualFall,
     /// The mean duration, in seconds.
     Duration(Span),
     /// The result of a custom query.
@@ -87,6 +97,19 @@ impl<'a> NamedTemplates<'a> {
         Self { names: rule_names(&metric.rule, span), templates: metric.templates(discovery) }
     }
 
+    /// Like [`Self::of_rule`], with the query that shows the requests without an answer.
+    pub fn of_requests(metric: &'a Metric, discovery: Discovery, span: Span) -> Self {
+        let answered = metric.rate_queries(discovery).map(|all| &all.answered);
+        Self::of_rule(metric, discovery, span).and(QueryName::Answered(span), answered)
+    }
+
+    /// Adds the queries that tell successful answers from others.
+    pub fn and_successful(self, metric: &Metric, discovery: Discovery) -> Self {
+        let built_in = metric.rate_queries(discovery);
+        self.and(QueryName::Successful(Span::Window), built_in.map(|all| &all.successful))
+            .and(QueryName::Direct, built_in.map(|all| &all.direct))
+    }
+
     /// Returns the queries that search for a workload's instrumentation. Empty once it is known.
     pub fn of_discovery(metric: &Metric, discovery: Discovery) -> Self {
         let queries = metric.discovery_queries(discovery).into_iter();
@@ -139,6 +162,11 @@ impl<'r> Results<'r> {
     /// Returns the value of a query, unless it has none or that is not finite.
     pub fn number(self, name: QueryName) -> Option<f64> {
         self.get(name)?.first_number()
+    }
+
+    /// Returns the result of a query for requests, unless it was not sent or has failed. No series means no requests.
+    pub fn count(self, name: QueryName) -> Option<f64> {
+        self.number(name).or(self.is_empty(name).then_some(0.0))
     }
 
     /// Returns whether a query was answered without any series.

@@ -197,8 +197,8 @@ impl RequestBuilder<'_> {
         let metric = series.metric;
         let seconds = series.scope.window_seconds;
         let built_in = metric.instrumentation(discovery).map(|found| found.queries(metric.measured_from()));
-        let counts = NamedTemplates::of_rule(metric, discovery, Span::Window)
-            .and(QueryName::Successful(Span::Window), built_in.map(|all| &all.successful))
+        let counts = NamedTemplates::of_requests(metric, discovery, Span::Window)
+            .and_successful(metric, discovery)
             .and(QueryName::CurrentRate, built_in.map(|all| &all.current_rate))
             .and(QueryName::Timed, built_in.map(|all| &all.timed));
         self.add_queries(series, counts)?;
@@ -212,6 +212,11 @@ impl RequestBuilder<'_> {
             self.add_queries(series, NamedTemplates::one(QueryName::BaselineDuration, mean))?;
         }
         let Some(all) = built_in else { return Some(()) };
+        // The earlier of the two counts in each ratio must begin within the period.
+        let past = self.trusted.usual_seconds.unwrap_or(seconds) - 3 * MEAN_SECONDS;
+        if past > 0 {
+            self.add_queries(series.over(past), NamedTemplates::one(QueryName::UsualFall, &all.usual_fall))?;
+        }
         let recent = NamedTemplates::one(QueryName::Successful(Span::Recent), &all.successful);
         self.add_queries(series.over(RECENT_SECONDS.min(seconds)), recent)
     }
@@ -230,7 +235,7 @@ impl RequestBuilder<'_> {
             // A user's queries do not distinguish client errors, so `good` stands for the successful requests.
             let good = if let Rule::SuccessRate { good, .. } = &metric.rule { Some(good) } else { None };
             current = current
-                .and(QueryName::Successful(Span::Current), metric.successful_template(discovery).or(good))
+                .and(QueryName::Successful(Span::Current), metric.rate_queries(discovery).map(|all| &all.successful).or(good))
                 .and(QueryName::Duration(Span::Current), Some(mean));
         }
         self.add_queries(series.over(seconds), current)?;

@@ -9,7 +9,9 @@ use super::names::QueryName;
 use super::preflight_check::PreflightCheck;
 use crate::analysis::series::state::PodScope;
 use crate::common::{RunId, StageName, TimeDelta, Timestamp};
-use crate::gate::baseline::{BaselinePeriod, Discovery, ObservedPods};
+use crate::gate::baseline::{BaselinePeriod, Discovery};
+use crate::gate::traffic::{ObservedPods};
+use crate::gate::shortfall::FleetTraffic;
 use crate::gate::{FactKey, GateId, Metric, Query, Requests, SeriesKey};
 use crate::model::Run;
 
@@ -88,6 +90,8 @@ pub(crate) enum Observed {
     /// Those of a revision in progress, or of a member that catches up.
     #[default]
     Revision,
+    /// Those of the old and the new pods, while a member is being updated (rule 23).
+    Update,
     /// Those of the accepted revision, in its rollback window (rule 58).
     Window,
     /// Those of a cluster without the revision (rule 92).
@@ -117,6 +121,12 @@ pub(crate) struct SeriesContext {
     pub is_baseline_stale: bool,
     /// Whether a drop in traffic holds the run.
     pub may_hold: bool,
+    /// Whether missing answers can fail the member.
+    pub may_fail_by_silence: bool,
+    /// What other clusters show, if answers were missing in the last measurement.
+    pub fleet: FleetTraffic,
+    /// The range of the query for all pods, if one is sent.
+    pub all_pods_seconds: i64,
     /// Whether it is a finding if the requests stop at a later time.
     pub expects_requests: bool,
     /// Whether the member has passed, and nothing waits for its verdict, so that a short burst is tolerated (rule 83).
@@ -154,6 +164,10 @@ impl SeriesContext {
 
     pub fn is_in_window(&self) -> bool {
         self.observed == Observed::Window
+    }
+
+    pub fn is_updating(&self) -> bool {
+        self.observed == Observed::Update
     }
 
     pub fn is_unchanged(&self) -> bool {

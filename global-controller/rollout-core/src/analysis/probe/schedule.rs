@@ -6,12 +6,14 @@ use crds::RollbackMode;
 
 use super::cancel::awaits_cancellation;
 use super::data_checks::Slot;
+use super::missing_answers::list_fleet_traffic;
 use super::request::{DueMeasurements, MeasurementRequest};
 use super::revision_pods::select_revision_pods;
 use super::series_queries::{Peers, Slowdown, build_request};
 use crate::analysis::series::run::{AnalysisRun, MAX_WAITING_WINDOW_SECONDS};
 use crate::analysis::series::state::{PodScope, Series};
-use crate::common::{MemberName, TimeDelta, Timestamp};
+use crate::analysis::series::unchanged::UnchangedSample;
+use crate::common::{TimeDelta, Timestamp};
 use crate::gate::evidence::check::CheckPhase;
 use crate::gate::queries::ranges::Timing;
 use crate::gate::{GateId, Metric, QueryRanges, SeriesKey};
@@ -26,7 +28,7 @@ const POLL_INTERVALS: [TimeDelta; 2] = [TimeDelta::from_secs(2), TimeDelta::from
 pub(super) fn add_series(
     active: &AnalysisRun<'_>,
     mut all_series: Vec<Series<'_>>,
-    unchanged: &[&MemberName],
+    unchanged: &UnchangedSample<'_>,
     state: &RolloutState,
     inputs: &Inputs,
     measured: &mut BTreeMap<SeriesKey, GateId>,
@@ -42,6 +44,7 @@ pub(super) fn add_series(
     let rate_count =
         u32::try_from(rates.count().max(active.run.stages.iter().map(|stage| stage.reached).sum())).unwrap_or(u32::MAX);
     let slowdowns = Slowdown::list(&all_series, now);
+    let fleets = list_fleet_traffic(&all_series, unchanged);
     for series in &all_series {
         // A run and the rollback window of the one before can have the same series for the rollout as a whole.
         if measured.insert(series.key.clone(), active.id).is_some()
@@ -62,7 +65,9 @@ pub(super) fn add_series(
             let metric = &series.metric;
             let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
             let ranges = ranges.entry(&metric.name).or_insert_with(scan);
-            let peers = Peers { rate_count, slowdown: slowdowns.get(&Slowdown::key(series)), unchanged };
+            let key = Slowdown::key(series);
+            let fleet = fleets.get(&key.0).copied().unwrap_or_default();
+            let peers = Peers { rate_count, slowdown: slowdowns.get(&key), unchanged: &unchanged.members, fleet };
             let request =
                 build_request(series, at, active, peers, blip_seconds(ranges, active, metric, now), state, inputs);
             let range_violation = check_ranges(ranges, series, &request, state, inputs);
@@ -127,8 +132,9 @@ fn due_at(active: &AnalysisRun<'_>, series: &Series<'_>) -> Option<Timestamp> {
         }
         None => next_measurement_at(active, series, first_at),
     };
-    // The end of the pause does not shorten the warm-up time.
-    Some(next.max(since + TimeDelta::from_secs(metric.first_measurement_seconds(0).into())))
+    // The end of the pause does not shorten the warm-up time. Most updates are over within one interval, and cost no query.
+    let wait = metric.first_measurement_seconds(if series.is_updating() { u32::MAX } else { 0 });
+    Some(next.max(since + TimeDelta::from_secs(wait.into())))
 }
 
 /// Returns the time of the next measurement or poll. `previous_at` is the time of the previous one, or the start of the

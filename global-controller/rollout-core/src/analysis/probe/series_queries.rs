@@ -6,15 +6,18 @@ use std::sync::Arc;
 use crds::{Check, CheckOperation, PodGroup, Verdict};
 
 use super::data_checks::{CheckedSeries, DataCheck};
+use super::missing_answers::{find_all_pods_range, may_fail_by_silence};
 use super::names::{NamedTemplates, QueryName, Span};
 use super::request::{MeasurementRequest, Observed, SeriesContext, SeriesProbe};
 use crate::analysis::series::quiet::find_quiet_pause;
 use crate::analysis::series::run::{AnalysisRun, round_window};
 use crate::analysis::series::state::{PodScope, Series};
 use crate::common::{MemberName, Timestamp};
-use crate::gate::baseline::{Discovery, ObservedPods};
+use crate::gate::baseline::{Discovery};
+use crate::gate::traffic::{ObservedPods};
 use crate::gate::evidence::check::CheckPhase;
 use crate::gate::queries::template::UnresolvedPlaceholder;
+use crate::gate::shortfall::FleetTraffic;
 use crate::gate::{Query, Rule, Sample, SeriesName, Template};
 use crate::model::placeholders::QueryScope;
 use crate::model::pod_canary::MeasuredCanary;
@@ -32,6 +35,7 @@ pub(super) struct Peers<'a> {
     pub slowdown: Option<&'a Slowdown>,
     /// Some members without the revision. All series query the same ones, so the queries are sent once.
     pub unchanged: &'a [&'a MemberName],
+    pub fleet: FleetTraffic,
 }
 
 /// The members on which one workload is slower than its baseline allows.
@@ -97,7 +101,9 @@ pub(super) fn build_request(
         key: series.key.clone(),
         metric: Arc::clone(metric),
         names,
-        context: SeriesContext { blip_seconds, discovery, ..build_context(series, active, peers, state, at) },
+        context: SeriesContext { blip_seconds, discovery,
+            may_fail_by_silence: may_fail_by_silence(series, active, at, inputs),
+            all_pods_seconds: find_all_pods_range(series, window, at).unwrap_or(0), ..build_context(series, active, peers, state, at) },
         unresolved: unresolved.map(|unresolved| unresolved.describe(&member.cloned().unwrap_or_default()).text),
     };
     // While a run waits at the entry of prod, it keeps measuring staging. That is no evidence from prod.
@@ -129,7 +135,7 @@ fn build_data_check(
 fn build_context(
     series: &Series<'_>,
     active: &AnalysisRun<'_>,
-    Peers { rate_count, slowdown, .. }: Peers<'_>,
+    Peers { rate_count, slowdown, fleet, .. }: Peers<'_>,
     state: &RolloutState,
     now: Timestamp,
 ) -> SeriesContext {
@@ -137,7 +143,11 @@ fn build_context(
     SeriesContext {
         run: series.run.id,
         analysis: series.run.analysis_id(),
-        observed: if active.subject == Subject::Window { Observed::Window } else { Observed::Revision },
+        observed: match active.subject {
+            Subject::Window => Observed::Window,
+            _ if series.is_updating() => Observed::Update,
+            Subject::Run | Subject::CatchUp => Observed::Revision,
+        },
         rate_count,
         blip_seconds: 0,
         is_ambiguous: series.is_ambiguous,
@@ -145,6 +155,9 @@ fn build_context(
         baseline: series.baseline,
         is_baseline_stale: series.is_baseline_stale(state),
         may_hold: !series.is_waived,
+        may_fail_by_silence: false,
+        fleet,
+        all_pods_seconds: 0,
         expects_requests: series.expects_requests(active),
         has_passed: active.has_passed(series.since, now),
         can_recover: active.is_outweighed(),
@@ -202,11 +215,11 @@ impl<'a> QueryBuilder<'a> {
             self.queries.push(Query::of_check(metric.target(self.scope.member.map_or("", MemberName::as_str)), poll));
             return Ok(());
         }
-        self.try_add(NamedTemplates::of_rule(metric, self.discovery, Span::Window), self.scope)?;
+        self.try_add(NamedTemplates::of_requests(metric, self.discovery, Span::Window), self.scope)?;
         let window = self.scope.window_seconds;
         let limit = active.max_window_seconds(metric, at);
         match &metric.rule {
-            Rule::SuccessRate { .. } => self.add_rate_queries(window == limit || active.is_expired(at)),
+            Rule::SuccessRate { .. } => self.add_rate_queries(window == limit || active.is_expired(at), at),
             Rule::Duration { .. } => self.add_slowdown_queries(peers),
             // A ratio of errors is empty both without errors and without requests. Its denominator tells which.
             Rule::Values { query, .. } if latest.is_some_and(|latest| latest.verdict == Verdict::NoData) => {
@@ -216,24 +229,31 @@ impl<'a> QueryBuilder<'a> {
         }
         self.add_queries_before_canary(state, at);
         // If 10% of the requests start to fail, the whole window stays above 95% for another minute.
-        if active.has_passed(since, at) && self.series.has_failures() {
+        if self.series.is_updating() || (active.has_passed(since, at) && self.series.has_failures()) {
             let scope = QueryScope { window_seconds: window.min(limit / 2), ..self.scope };
-            self.add(NamedTemplates::of_rule(metric, self.discovery, Span::Recent), scope);
+            self.add(NamedTemplates::of_requests(metric, self.discovery, Span::Recent), scope);
         }
         Ok(())
     }
 
     /// Adds what a success rate needs besides `good` and `total`. `has_had_time` is whether a workload that serves requests
     /// would have shown that by now.
-    fn add_rate_queries(&mut self, has_had_time: bool) {
+    fn add_rate_queries(&mut self, has_had_time: bool, at: Timestamp) {
         let Self { series, discovery, scope, .. } = *self;
         let Series { ref metric, latest, baseline, .. } = *series;
         if baseline.is_some_and(|baseline| baseline.successful_rate > 0.0) {
-            self.add_one(QueryName::Successful(Span::Window), metric.successful_template(discovery), scope);
+            self.add(NamedTemplates::default().and_successful(metric, discovery), scope);
+            if let Some(window_seconds) = find_all_pods_range(series, scope.window_seconds, at) {
+                let scope = QueryScope { pods: None, window_seconds, ..scope };
+                self.add(NamedTemplates::of_requests(metric, discovery, Span::AllPods), scope);
+            }
+        }
+        if series.is_updating() {
+            self.add_one(QueryName::WorstPod, metric.rate_queries(discovery).map(|all| &all.worst_pod), scope);
         }
         if let Some(old) = self.old_pods() {
             self.add(
-                NamedTemplates::of_rule(metric, discovery, Span::OldPods),
+                NamedTemplates::of_requests(metric, discovery, Span::OldPods),
                 QueryScope { pods: Some(old), ..scope },
             );
         }
@@ -265,20 +285,24 @@ impl<'a> QueryBuilder<'a> {
         }
     }
 
-    /// Asks what the pods of the series did before their canary, where the baseline does not show that.
+    /// Asks what the pods of the series did before their canary or their update, where the baseline does not show that.
     fn add_queries_before_canary(&mut self, state: &RolloutState, now: Timestamp) {
         let series = self.series;
         let metric = &series.metric;
         let is_stateful = find_canary(series).is_some_and(|canary| canary.pods.workload.kind == "StatefulSet");
+        let is_retry = series.attempt.has_failed_once() && metric.rule.is_success_rate();
+        let last_window = || {
+            let record = state.members.get(series.key.member.as_ref()?)?;
+            Some((metric.schedule.rate_window_seconds(), record.assigned_at?))
+        };
         let period = match series.scope {
             _ if !metric.rule.counts_requests() => None,
             // Its pods keep their names, and each may be another shard or have another role.
             PodScope::Canary if is_stateful => series.baseline.map(|baseline| (baseline.seconds, baseline.at)),
             // The baseline is a mean of ten minutes. The old pods may have recovered since, or the revision may be their fix.
-            PodScope::Mixed => {
-                let record = series.key.member.as_ref().and_then(|member| state.members.get(member));
-                record.and_then(|record| Some((metric.schedule.rate_window_seconds(), record.assigned_at?)))
-            }
+            PodScope::Mixed => last_window(),
+            // A retry keeps the baseline of the first attempt, although a part of the traffic may have been moved since.
+            PodScope::Updated if series.is_updating() || is_retry => last_window(),
             PodScope::Canary | PodScope::Updated => None,
         };
         let Some(((seconds, end), instrumentation)) = period.zip(metric.instrumentation(self.discovery)) else {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::data_checks::{CheckedSeries, DataCheck, Slot};
-use super::names::{NamedTemplates, QueryName, Span};
+use super::names::{NamedTemplates, Span};
 use super::preflight::{Preflight, repeat_at};
 use super::request::{DueMeasurements, MeasurementRequest, Observed, SeriesContext, SeriesProbe};
 use crate::analysis::series::rates::list_rate_series_in;
@@ -88,8 +88,7 @@ fn build_request(
     let gate = sample.gate_id();
     let scope =
         QueryScope { rollout: &state.header.name, member: Some(member), pods: None, window_seconds, gate: Some(gate) };
-    let NamedTemplates { names, templates } = NamedTemplates::of_rule(metric, discovery, Span::Window)
-        .and(QueryName::Successful(Span::Window), metric.successful_template(discovery));
+    let NamedTemplates { names, templates } = NamedTemplates::of_requests(metric, discovery, Span::Window).and_successful(metric, discovery);
     let context = SeriesContext {
         rate_count: u32::try_from(sample.members.len()).ok()?,
         discovery,

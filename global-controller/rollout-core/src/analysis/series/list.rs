@@ -20,6 +20,18 @@ pub(crate) fn list_series<'a>(active: &AnalysisRun<'a>, state: &RolloutState, in
     list_in_view(active, &active.measurable_members(state, inputs), View::Updated, state, inputs)
 }
 
+/// Returns the success rates of the members whose pods are being replaced (rule 23).
+pub(crate) fn list_updating_series<'a>(
+    active: &AnalysisRun<'a>,
+    state: &RolloutState,
+    inputs: &'a Inputs,
+) -> Vec<Series<'a>> {
+    let mut all_series = list_in_view(active, &active.updating_members(state, inputs), View::Updating, state, inputs);
+    // Without a baseline, nothing shows what the old pods add to the errors.
+    all_series.retain(|series| series.baseline.is_some());
+    all_series
+}
+
 /// Returns the series that the hub measures for members that were healthy at their last contact (rule 37).
 pub(crate) fn list_unreachable_series<'a>(
     active: &AnalysisRun<'a>,
@@ -42,7 +54,7 @@ pub(crate) fn list_unreachable_series<'a>(
     all_series
 }
 
-/// Returns the series of the `updated` members, which are either all reachable or all not.
+/// Returns the series of the `updated` members, which are all in the same `view`.
 fn list_in_view<'a>(
     active: &AnalysisRun<'a>,
     updated: &BTreeMap<&MemberName, Timestamp>,
@@ -58,7 +70,7 @@ fn list_in_view<'a>(
     };
     let mut all_series = Vec::new();
     let metrics = active.gate.metrics.iter().filter(|metric| active.measures(metric));
-    for metric in metrics.filter(|metric| view != View::Unreachable || is_measurable_without_agent(metric)) {
+    for metric in metrics.filter(|metric| is_measured_in(view, metric)) {
         let members: Vec<(Option<&MemberName>, Timestamp)> = if metric.is_per_member() {
             let members = updated.iter().filter(|(name, _)| active.covers(metric, name));
             members.map(|(name, since)| (Some(*name), *since)).collect()
@@ -78,7 +90,7 @@ fn list_in_view<'a>(
             let healthy_at = if member.is_some() { since } else { first_healthy_at };
             let started_at = active.id.started_at;
             let record = member.and_then(|member| state.members.get(member));
-            for (workload, canary, scope) in list_scopes(metric, workloads, record) {
+            for (workload, canary, scope) in list_scopes(metric, workloads, record.filter(|_| view != View::Updating)) {
                 let key = build_key(active, metric, workload.as_ref().filter(|_| has_siblings), member);
                 let mut series = Series {
                     run,
@@ -170,6 +182,17 @@ fn is_measurable(series: &Series<'_>, record: Option<&MemberRecord>, now: Timest
     let is_settled = now > converged_at + series.metric.schedule.initial_delay() + COMPARABLE_FOR
         && series.latest.is_none_or(|latest| latest.history.slowness.is_none());
     series.baseline.is_some_and(|baseline| baseline.duration.is_some()) && !series.is_waived && !is_settled
+}
+
+fn is_measured_in(view: View, metric: &Metric) -> bool {
+    match view {
+        // A user's queries may count what an ingress answers while no pod is ready. `initialDelay` excuses errors of new pods.
+        View::Updating => {
+            metric.built_in.is_some() && metric.rule.is_success_rate() && metric.schedule.initial_delay_seconds == 0
+        }
+        View::Unreachable => is_measurable_without_agent(metric),
+        View::Updated | View::Unchanged(_) | View::Recheck => true,
+    }
 }
 
 /// Returns whether a metric can be measured without the agent, and would not fail merely because the cluster is down.

@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 
 use super::timing::TWO_SCRAPES;
 use crate::common::{MemberName, TimeDelta, Timestamp};
+use crate::gate::baseline::COMPARABLE_FOR;
 use crate::gate::{Gate, GateId, Metric};
 use crate::model::run::subject::Subject;
-use crate::model::{Inputs, MemberPhase, MemberRecord, RolloutState, Run, RunPhase};
+use crate::model::{Inputs, MemberPhase, MemberRecord, RolloutState, Run, RunPhase, UpdateStatus};
 
 /// The time after which a pause, or its hold, is likely to contain a blip that the revision did not cause.
 const LONG_PAUSE: TimeDelta = TimeDelta::from_hours(1);
@@ -162,6 +163,30 @@ impl<'a> AnalysisRun<'a> {
             is_measurable.then_some((name, since))
         };
         state.records_in(self.run).filter(|(name, _)| is_wanted(name)).filter_map(healthy_since).collect()
+    }
+
+    /// Returns the stage's reachable members whose agents have begun the update, each with the time of its assignment.
+    ///
+    /// An update that takes over an hour, as with `OnDelete`, is likely to meet an incident that it did not cause.
+    pub(super) fn updating_members<'s>(
+        &self,
+        state: &'s RolloutState,
+        inputs: &Inputs,
+    ) -> BTreeMap<&'s MemberName, Timestamp> {
+        if self.subject != Subject::Run {
+            return BTreeMap::new();
+        }
+        let assigned_at = |(name, record): (&'s MemberName, &MemberRecord)| {
+            let is_updating = matches!(record.phase, MemberPhase::Applying { .. })
+                && record.run == self.run.id
+                && record.updated() == UpdateStatus::Yes
+                && inputs.is_reachable(name)
+                && inputs.stage_of(self.run, name, Some(record)) == self.stage
+                && self.run.counts_for(self.subject, self.stage, record);
+            let assigned_at = record.assigned_at.filter(|at| is_updating && inputs.now < *at + COMPARABLE_FOR)?;
+            Some((name, assigned_at))
+        };
+        state.records_in(self.run).filter_map(assigned_at).collect()
     }
 
     /// Returns whether the gate's timer has expired.

@@ -8,7 +8,8 @@ use super::baselines::find_baseline;
 use super::run::AnalysisRun;
 use super::timing::TWO_SCRAPES;
 use crate::common::{MemberName, TimeDelta, Timestamp};
-use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery, TrafficFinding};
+use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery};
+use crate::gate::traffic::{TrafficFinding};
 use crate::gate::evidence::check::CheckPhase;
 use crate::gate::{DataEnd, Metric, QueryEvidence, Sample, SeriesKey, SeriesName, View};
 use crate::model::pod_canary::MeasuredCanary;
@@ -51,7 +52,7 @@ pub(crate) struct Series<'a> {
     /// Whether the series also measures the members of a later run. It can then hold this run, but not reject it (rule 79).
     pub is_ambiguous: bool,
     /// The time since which the series has been measurable: when its member, or the last of its members, became
-    /// healthy.
+    /// healthy. During an update, it is the time of the assignment.
     pub since: Timestamp,
     /// The time at which the member was assigned the pods that are measured, or the epoch.
     pub assigned_at: Timestamp,
@@ -107,6 +108,11 @@ impl Series<'_> {
     /// Returns whether the member is unreachable, or all of them for a fleet-wide series (rule 37).
     pub(crate) fn is_unreachable(&self) -> bool {
         self.key.view == View::Unreachable
+    }
+
+    /// Returns whether the member's pods are still being replaced (rule 23).
+    pub(crate) fn is_updating(&self) -> bool {
+        self.key.view == View::Updating
     }
 
     /// Returns whether the series may lack data. A cluster that has just joined often has no users yet, whatever the metric.
@@ -168,12 +174,12 @@ impl Series<'_> {
 
     /// Returns whether the pods get no more requests. The users may have been moved away.
     pub(crate) fn has_lost_traffic(&self) -> bool {
-        self.latest.is_some_and(|latest| latest.history.traffic.finding == TrafficFinding::Dropped)
+        self.latest.is_some_and(|latest| latest.history.traffic.has_dropped())
     }
 
-    /// Returns whether all pods of a workload with a pod canary have lost their requests.
-    pub(crate) fn has_lost_traffic_beside_canary(&self) -> bool {
-        self.scope == PodScope::Mixed && self.has_lost_traffic()
+    /// Returns whether the series has failed, and the only evidence is that answers are missing.
+    pub(crate) fn has_failed_by_silence(&self) -> bool {
+        self.latest.is_some_and(|latest| latest.history.traffic.finding == TrafficFinding::Lost)
     }
 
     /// Returns whether the series has all the measurements that the pause needs, and the last one is current.

@@ -3,6 +3,7 @@
 //! | Fact | Text |
 //! |---|---|
 //! | Series | `METRIC[:KIND:NAMESPACE:NAME][:canary][:(unreachable)]` |
+//! | Series during an update | `METRIC[:KIND:NAMESPACE:NAME]:(updating)` |
 //! | Series of an unchanged cluster | `METRIC[:KIND:NAMESPACE:NAME]:(unchanged-RUN)` |
 //! | Recheck | `_recheck` |
 //! | Preflight | `_preflight`, or `_baselines:(unchanged-RUN)` |
@@ -25,6 +26,7 @@ const BASELINES: &str = "_baselines";
 const DATA_END: &str = "_data:";
 const IMAGES: &str = "_images";
 const CANARY: &str = ":canary";
+const UPDATING: &str = ":(updating)";
 const UNREACHABLE: &str = ":(unreachable)";
 const UNCHANGED: &str = ":(unchanged-";
 
@@ -36,6 +38,7 @@ impl FactKey {
                 let pods = if *is_canary { CANARY } else { "" };
                 match view {
                     View::Updated => format!("{name}{pods}"),
+                    View::Updating => format!("{name}{pods}{UPDATING}"),
                     View::Unreachable => format!("{name}{pods}{UNREACHABLE}"),
                     View::Unchanged(run) => format!("{name}{pods}{UNCHANGED}{run})"),
                     View::Recheck => RECHECK.to_owned(),
@@ -55,7 +58,10 @@ impl FactKey {
         }
         let (text, view) = match text.rsplit_once(UNCHANGED) {
             Some((text, run)) => (text, View::Unchanged(RunNumber::new(run.strip_suffix(')')?.parse().ok()?))),
-            None => text.strip_suffix(UNREACHABLE).map_or((text, View::Updated), |text| (text, View::Unreachable)),
+            None => [(UPDATING, View::Updating), (UNREACHABLE, View::Unreachable)]
+                .into_iter()
+                .find_map(|(suffix, view)| Some((text.strip_suffix(suffix)?, view)))
+                .unwrap_or((text, View::Updated)),
         };
         Some(match (text, view) {
             (RECHECK, View::Updated) => Self::Series(SeriesKey::for_recheck(&member?)),
@@ -121,6 +127,7 @@ mod tests {
             (series(&only, true, View::Updated), "shared.errors:canary"),
             (series(&named, false, View::Updated), "rate:Deployment:shop:canary"),
             (series(&named, true, View::Unreachable), "rate:Deployment:shop:canary:canary:(unreachable)"),
+            (series(&only, false, View::Updating), "shared.errors:(updating)"),
             (series(&named, false, View::Unchanged(run)), "rate:Deployment:shop:canary:(unchanged-12)"),
             (FactKey::Series(SeriesKey::new(only.clone().in_stage(&"prod".into()), None)), "prod.shared.errors"),
             (FactKey::Series(SeriesKey::for_recheck(&member)), "_recheck"),

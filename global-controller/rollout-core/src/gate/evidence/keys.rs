@@ -34,6 +34,8 @@ pub enum View {
     /// The member has the revision.
     #[default]
     Updated,
+    /// The member's pods are being replaced. Such a series can only fail (rule 23).
+    Updating,
     /// The member has the revision, but is unreachable. Nothing from an outage counts once it has reconnected (rule 37).
     Unreachable,
     /// The member lacks the revision of the run that began with this number (rule 92).

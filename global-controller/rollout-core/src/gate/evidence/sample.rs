@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use super::check::{CheckPhase, CheckProgress};
 use crate::common::{MemberName, RunNumber, Timestamp, format};
-use crate::gate::baseline::{Discovery, Slowness, TrafficTest};
+use crate::gate::baseline::{Discovery, Slowness};
+use crate::gate::traffic::{TrafficTest};
 use crate::gate::finding::Finding;
 use crate::gate::success_rate::Bursts;
 use crate::gate::{Query, RateTest, Rule};

@@ -141,6 +141,12 @@ impl Search {
     }
 }
 
+/// Returns the number of conventions under which a search has counted requests.
+pub(crate) fn count_busy_conventions<'r>(results: impl Iterator<Item = (SearchQuery, &'r QueryResult)>) -> usize {
+    let values = results.filter(|(query, _)| *query == SearchQuery::Convention).filter_map(|(_, one)| one.first_number());
+    values.filter(|value| *value >= f64::from(ROW_FACTOR)).count()
+}
+
 /// Returns the index of the row to use, given the result of each convention.
 ///
 /// A gRPC service may also count the requests to its HTTP admin port, so a convention is used only if it has at

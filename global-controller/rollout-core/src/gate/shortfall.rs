@@ -1,0 +1,118 @@
+//! Whether missing answers are more than chance, the service's own variation and the other clusters explain (rule 82,
+//! [ADR 30](../../../../docs/adr/0030-missing-answers.md)).
+
+use serde::{Deserialize, Serialize};
+
+use super::baseline::{BaselinePeriod, median};
+use super::queries::conventions::MEAN_SECONDS;
+use crate::common::TimeDelta;
+
+/// The share of the expected answers that must be missing. Ordinary traffic often dips by less.
+const SHORT_SHARE: f64 = 1.0 / 3.0;
+/// The standard deviations of a shortfall that chance does not explain, although it is tested for hours.
+const CERTAIN_DEVIATIONS: f64 = 4.0;
+/// The same for a question that is asked only a few times.
+const LIKELY_DEVIATIONS: f64 = 3.0;
+/// The standard deviations of one count in [`BaselinePeriod::usual_fall`], the lowest tenth of the ratios of two: 1.28 √2.
+const DEVIATIONS_PER_FALL: f64 = 1.81;
+/// The usual answers per second below which no shortfall fails a cluster. A few clients can be all of such traffic.
+pub(crate) const MIN_RATE: f64 = 0.8;
+/// The seconds of usual traffic that must be missing. A replaced pod hides up to one scrape interval of its requests.
+pub(crate) const MISSING_SECONDS: f64 = 90.0;
+/// The trend of the other clusters above which it is only noise, which would hide a hang.
+const STEADY_TREND: f64 = 0.96;
+/// The time in which a silent canary is judged by the likelier explanation. Later, a drift of the traffic would decide.
+const CANARY_SECONDS: std::ops::RangeInclusive<f64> = 210.0..=420.0;
+
+/// The answers that some pods should give in a period.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Expected {
+    pub answers: f64,
+    seconds: f64,
+    /// The standard deviation of the answers.
+    deviation: f64,
+}
+
+impl Expected {
+    /// Returns what is expected in `seconds` at the usual `rate`.
+    pub fn new(rate: f64, seconds: f64, baseline: &BaselinePeriod) -> Self {
+        let answers = rate * seconds;
+        let chance = |requests: f64| 1.0 / requests.max(1.0);
+        // Chance also causes a part of the usual fall, which is an estimate from few windows.
+        let by_chance = 3.0 * chance(rate * TimeDelta::from_secs(MEAN_SECONDS).as_secs_f64());
+        let own_variance = ((baseline.usual_fall / DEVIATIONS_PER_FALL).powi(2) - by_chance).max(0.0);
+        let variance = chance(answers) + chance(baseline.requests.total) + own_variance;
+        Self { answers, seconds, deviation: answers * variance.sqrt() }
+    }
+
+    /// Returns what is expected if all traffic has changed by a factor.
+    pub fn with_trend(self, trend: f64) -> Self {
+        Self { answers: self.answers * trend, ..self }
+    }
+
+    /// Returns whether too many answers are missing. Once a shortfall `has_begun`, one lucky window does not end it.
+    pub fn is_short(self, answers: f64, has_begun: bool) -> bool {
+        let missing = self.answers - answers;
+        missing > SHORT_SHARE * self.answers && (has_begun || missing > CERTAIN_DEVIATIONS * self.deviation)
+    }
+
+    /// Returns whether the `answers` of a whole workload lack the share that its silent canary has `lost`.
+    ///
+    /// If clients only keep their connections to the old pods, those serve everything. If the canary swallows its requests, nobody does.
+    pub fn lacks_share(self, answers: f64, lost: f64) -> bool {
+        let missing = self.answers - answers;
+        let loss = lost * self.answers;
+        let can_tell = CANARY_SECONDS.contains(&self.seconds) && loss > LIKELY_DEVIATIONS * self.deviation;
+        missing > loss / 2.0 && (can_tell || missing > CERTAIN_DEVIATIONS * self.deviation)
+    }
+}
+
+/// Why a cluster may lack answers although its revision is good.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum OtherCause {
+    /// Other clusters have gained the requests, as after a drain.
+    Moved,
+    /// Other clusters lack them too.
+    Shared,
+    /// The new pods may count them under another name.
+    Renamed,
+}
+
+/// The traffic of the other clusters.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct FleetTraffic {
+    /// The factor by which the traffic of the unchanged clusters has fallen, or 1.
+    pub trend: f64,
+    /// The requests per second that all other clusters have gained, if chance does not explain those of the sample.
+    pub gained_rate: f64,
+    /// Whether the series have vanished on a cluster that had them with the revision, or never got it.
+    pub has_gap: bool,
+}
+
+impl Default for FleetTraffic {
+    fn default() -> Self {
+        Self { trend: 1.0, gained_rate: 0.0, has_gap: false }
+    }
+}
+
+impl FleetTraffic {
+    /// Sums up the latest and the usual answers per second of a sample of the `others`.
+    pub fn of_sample(rates: &[(f64, f64)], others: usize, has_gap: bool) -> Self {
+        let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
+        let trend = median(rates.iter().map(|(latest, usual)| latest / usual).collect());
+        let gain: f64 = rates.iter().map(|(latest, usual)| latest - usual).sum();
+        let usual: f64 = rates.iter().map(|(_, usual)| usual).sum();
+        let deviation = (usual / TimeDelta::from_secs(MEAN_SECONDS).as_secs_f64()).sqrt();
+        let is_gain = gain > CERTAIN_DEVIATIONS * deviation;
+        Self {
+            trend: trend.filter(|trend| *trend < STEADY_TREND).unwrap_or(1.0),
+            gained_rate: if is_gain { gain * (count(others) / count(rates.len())).max(1.0) } else { 0.0 },
+            has_gap,
+        }
+    }
+
+    /// Returns whether the other clusters have gained at least half of the requests that one is missing.
+    pub fn has_gained(self, expected: Expected, answers: f64) -> bool {
+        self.gained_rate > 0.0 && 2.0 * self.gained_rate * expected.seconds > expected.answers - answers
+    }
+}
