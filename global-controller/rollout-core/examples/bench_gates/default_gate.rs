@@ -15,6 +15,7 @@
 )]
 
 mod flagger;
+mod lost_requests;
 mod page;
 mod recorded;
 mod synthetic;

@@ -1,6 +1,7 @@
 //! The test that compares a revision's answers with the usual ones (rule 82, [ADR 30](../../../../docs/adr/0030-missing-answers.md)).
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -144,8 +145,8 @@ pub(crate) enum Strictness {
 
 impl TrafficTest {
     /// Returns for how long answers have been missing.
-    pub fn missing_for(&self) -> f64 {
-        self.collapsed.seconds
+    pub fn missing_for(&self) -> TimeDelta {
+        TimeDelta::from_duration(Duration::try_from_secs_f64(self.collapsed.seconds).unwrap_or_default())
     }
 
     /// Returns the seconds of usual traffic that are missing. The latest `window` has yet to be counted by half.

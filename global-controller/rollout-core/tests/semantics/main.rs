@@ -55,6 +55,7 @@ mod late_data;
 mod late_rollback;
 mod limits;
 mod linting;
+mod lost_requests;
 mod manifests;
 mod member_rollback;
 mod membership;

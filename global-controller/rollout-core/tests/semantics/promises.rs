@@ -35,7 +35,7 @@ fn release(rollout: &Rollout, symptom: Symptom, reach: Reach, course: Course) ->
 #[test]
 fn rule_92_canary_that_hangs_late_is_not_outvoted() {
     let outcome =
-        release(&rollout(6, Steps::WithoutPodStep, 300), Symptom::Hang, Reach::NewPods(0..6), Course::After(360));
+        release(&rollout(6, Steps::WithoutPodStep, 300), Symptom::HANG, Reach::NewPods(0..6), Course::After(360));
     assert_eq!((outcome.ending, outcome.clusters_reached, outcome.needs_person), (Ending::Held, 3, true));
 }
 
@@ -86,7 +86,7 @@ fn rule_93_slow_fault_does_not_outwait_its_retry() {
 
 #[test]
 fn rule_56_fix_does_not_wait_behind_a_run_that_waits_for_it() {
-    let incidents = [(Symptom::Errors(0.3), 0..3, 0), (Symptom::Errors(0.3), 1..3, 700), (Symptom::Hang, 0..1, 700)];
+    let incidents = [(Symptom::Errors(0.3), 0..3, 0), (Symptom::Errors(0.3), 1..3, 700), (Symptom::HANG, 0..1, 700)];
     for on_new_revision in ["Queue", "Pipeline"] {
         for (symptom, clusters, start) in incidents.clone() {
             let actions = vec![(600, Action::ReleaseFix)];
@@ -168,7 +168,7 @@ fn rule_95_late_samples_roll_back_a_bad_canary() {
 #[test]
 fn rule_95_hang_is_not_taken_for_late_samples() {
     for (ingestion, is_pushed) in late_ingestions().into_iter().flat_map(|one| [(one.clone(), false), (one, true)]) {
-        let outcome = release_late(&Ingestion { is_pushed, ..ingestion }, Some(Symptom::Hang));
+        let outcome = release_late(&Ingestion { is_pushed, ..ingestion }, Some(Symptom::HANG));
         assert_eq!((outcome.ending, outcome.clusters_reached, outcome.needs_person), (Ending::Held, 1, true));
     }
 }
@@ -297,7 +297,7 @@ fn generate_actions(clusters: usize, random: &mut Random) -> Vec<(i64, Action)> 
 }
 
 fn generate_symptom(random: &mut Random) -> Symptom {
-    random.choose(&[Symptom::Errors(0.2), Symptom::Errors(1.0), Symptom::Slowness(5.0), Symptom::Hang])
+    random.choose(&[Symptom::Errors(0.2), Symptom::Errors(1.0), Symptom::Slowness(5.0), Symptom::HANG])
 }
 
 /// Returns all clusters, one, or a region of a third.

@@ -58,7 +58,7 @@ fn slowness() {
 
 #[test]
 fn hang() {
-    insta::assert_snapshot!(transcribe_fault(2, Steps::OneThird, Symptom::Hang, Reach::NewPods(0..2)));
+    insta::assert_snapshot!(transcribe_fault(2, Steps::OneThird, Symptom::HANG, Reach::NewPods(0..2)));
 }
 
 #[test]

@@ -27,6 +27,15 @@ pub fn calm(random: &mut Random) -> Vec<Row> {
     (0..DAY / 60).map(|_| row()).collect()
 }
 
+/// Returns a day of a service with one request per minute, at random times.
+pub fn night(random: &mut Random) -> Vec<Row> {
+    let mut row = || {
+        let requests = random.requests(1000, 1.0 / 6000.0).failed;
+        Row { seconds: 10, requests, failed: 0.0, milliseconds: random.normal(100.0, 10.0) }
+    };
+    (0..DAY / 10).map(|_| row()).collect()
+}
+
 /// Returns a week of a service with 1.6 requests per second, whose errors come in bursts of five minutes. One burst a day is
 /// an outage, in which most requests fail fast.
 pub fn bursty(random: &mut Random) -> Vec<Row> {
@@ -156,8 +165,8 @@ fn expand_rows(rows: &[Row], first: usize, seconds: i64, random: &mut Random) ->
         ticks.extend(failures.into_iter().map(|failed: f64| Load {
             requests: requests.max(failed),
             server_errors: failed,
-            client_errors: 0.0,
             seconds: (requests - failed).max(0.0) * row.milliseconds / 1000.0,
+            ..Load::default()
         }));
     }
     ticks

@@ -3,12 +3,15 @@
 use std::ops::Range;
 
 use super::background::{Traffic, cluster_index};
+use super::routing::Routing;
 use crate::simulation::service::{Ingestion, Load, Pods};
 
 /// The tag of the release that is tested.
 pub const RELEASE: &str = "v2";
 /// The tag of a later release, which no fault or outage affects.
 pub const FIX: &str = "v3";
+/// The seconds after which a client gives up.
+const TIMEOUT_SECONDS: i64 = 30;
 
 /// What the users of the affected pods get.
 #[derive(Clone, Debug)]
@@ -17,10 +20,21 @@ pub enum Symptom {
     Errors(f64),
     /// The requests take this many times as long.
     Slowness(f64),
-    /// No request is answered or counted. The probes still succeed.
-    Hang,
+    /// This share of the requests gets no usable answer, and no server error either.
+    Lost(f64, Recorded),
     /// This traffic replaces the usual one, from its start on.
     Recorded(Traffic),
+}
+
+/// What the monitoring records of a lost request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recorded {
+    /// An exception, as OpenTelemetry counts it.
+    WithoutStatus,
+    /// 499, once its client has given up.
+    Timeout,
+    Redirect,
+    NotAtAll,
 }
 
 /// Which pods a fault affects.
@@ -75,6 +89,11 @@ pub struct Service {
     pub traffic: Traffic,
     pub fault: Option<Fault>,
     pub outage: Option<Outage>,
+    pub routing: Routing,
+    /// The probes per second on each cluster that have a path which the gate does not know. They succeed whatever users get.
+    pub probes: f64,
+    /// The share of the requests whose users leave before the answer, and the share that is redirected on purpose.
+    pub usual_shares: (f64, f64),
     /// Whether replaced pods keep serving for an hour.
     pub drains_slowly: bool,
     /// How the samples reach Prometheus, unless that takes no time.
@@ -86,11 +105,14 @@ pub struct Service {
 }
 
 impl Symptom {
+    /// No request is answered or counted. The probes still succeed.
+    pub const HANG: Self = Self::Lost(1.0, Recorded::NotAtAll);
+
     /// Returns the share of the requests that the symptom is known to hit.
     pub fn hit_share(&self) -> f64 {
         match self {
-            Self::Errors(share) => *share,
-            Self::Slowness(_) | Self::Hang => 1.0,
+            Self::Errors(share) | Self::Lost(share, _) => *share,
+            Self::Slowness(_) => 1.0,
             Self::Recorded(_) => 0.0,
         }
     }
@@ -103,7 +125,10 @@ impl Symptom {
                 Load { server_errors, seconds: usual.seconds * (1.0 - share), ..usual }
             }
             Self::Slowness(factor) => Load { seconds: usual.seconds * factor, ..usual },
-            Self::Hang => Load::default(),
+            Self::Lost(share, Recorded::Redirect) => usual.redirecting(*share),
+            Self::Lost(share, Recorded::WithoutStatus) => usual.unanswered(*share),
+            Self::Lost(share, Recorded::Timeout) if seconds >= TIMEOUT_SECONDS => usual.unanswered(*share),
+            Self::Lost(share, Recorded::Timeout | Recorded::NotAtAll) => usual.times(1.0 - share),
             Self::Recorded(traffic) => traffic.at(pods, seconds),
         }
     }
@@ -115,6 +140,9 @@ impl Service {
             traffic,
             fault: None,
             outage: None,
+            routing: Routing::Even,
+            probes: 0.0,
+            usual_shares: (0.0, 0.0),
             drains_slowly: false,
             ingestion: None,
             ages: Vec::new(),
@@ -184,7 +212,9 @@ impl Service {
     }
 
     pub fn usual_load(&self, pods: Pods<'_>) -> Load {
-        self.traffic.at(pods, pods.elapsed)
+        let (abandoned, redirected) = self.usual_shares;
+        let load = self.traffic.at(pods, pods.elapsed).unanswered(abandoned).redirecting(redirected);
+        load.times(self.routing.weight(pods, &self.ages))
     }
 
     pub fn load(&self, pods: Pods<'_>) -> Load {
@@ -192,6 +222,7 @@ impl Service {
         if let Some(Outage { symptom, period, .. }) = self.find_outage(pods) {
             load = symptom.apply(load, pods, pods.elapsed - period.start);
         }
-        self.find_fault(pods).map_or(load, |symptom| symptom.apply(load, pods, pods.age))
+        let load = self.find_fault(pods).map_or(load, |symptom| symptom.apply(load, pods, pods.age));
+        load.combine(Load::new(self.probes, 1.0), 1.0)
     }
 }

@@ -3,6 +3,7 @@
 //! | Module | Content |
 //! |---|---|
 //! | [`background`] | The traffic of a healthy service |
+//! | [`routing`] | How that traffic is divided among clusters and pods |
 //! | [`faults`] | What a bad release or an unrelated outage does to that traffic |
 //! | [`release`] | Runs one release through the decision core, and counts the harm |
 //! | [`promises`] | The oracle, which judges the run by what the users got |
@@ -20,6 +21,7 @@ pub mod background;
 pub mod faults;
 pub mod promises;
 pub mod release;
+pub mod routing;
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};

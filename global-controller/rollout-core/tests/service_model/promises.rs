@@ -4,7 +4,7 @@
 use crds::{ClusterScopeRolloutStatus, Phase};
 
 use super::background::member_name;
-use super::faults::Symptom;
+use super::faults::{Recorded, Symptom};
 use crate::simulation::service::Ingestion;
 
 /// The documented number of requests that harm must have hit a minute ago, however old it is.
@@ -43,9 +43,9 @@ pub enum Harm {
 impl Harm {
     pub fn of(symptom: &Symptom) -> Option<Self> {
         match symptom {
-            Symptom::Errors(_) => Some(Self::Errors),
+            Symptom::Errors(_) | Symptom::Lost(_, Recorded::WithoutStatus) => Some(Self::Errors),
             Symptom::Slowness(_) => Some(Self::Slowness),
-            Symptom::Hang => Some(Self::Hang),
+            Symptom::Lost(..) => Some(Self::Hang),
             Symptom::Recorded(_) => None,
         }
     }

@@ -61,6 +61,8 @@ pub struct Rollout {
     pub pause: i64,
     /// Whether clusters are updated one at a time, and each takes a minute to become healthy.
     pub is_sequential: bool,
+    /// The seconds in which a cluster replaces all of its pods.
+    pub update: i64,
     /// `Supersede`, `Queue` or `Pipeline`.
     pub on_new_revision: &'static str,
     /// The rollback window in seconds.
@@ -93,6 +95,7 @@ pub struct Outcome {
     /// Whether a cluster returned to the old image while the release was not rejected.
     pub has_cluster_rollback: bool,
     pub has_held: bool,
+    pub is_quarantined: bool,
     /// Whether the run has alerted, and ended neither in a success nor in a quarantine.
     pub needs_person: bool,
     /// The number of clusters that got the release.
@@ -111,6 +114,7 @@ impl Rollout {
             steps: Steps::Readme,
             pause: 300,
             is_sequential: false,
+            update: 0,
             on_new_revision: "Supersede",
             window: 0,
             follow: 2 * HOUR,
@@ -170,7 +174,10 @@ impl Rollout {
         let names: Vec<String> = (0..self.clusters).map(member_name).collect();
         let mut sim = Simulation::new(Spec::selecting(&steps), &names.iter().map(String::as_str).collect::<Vec<_>>());
         sim.is_thorough = false;
-        sim.agents.values_mut().for_each(|agent| agent.desired = REPLICAS);
+        for agent in sim.agents.values_mut() {
+            agent.desired = REPLICAS;
+            agent.update_seconds = self.update;
+        }
         sim.edit(|spec| {
             spec.max_concurrency = Some(if self.is_sequential { "1" } else { "'100%'" }.to_owned());
             spec.min_ready_seconds = self.is_sequential.then_some(60);
@@ -244,6 +251,7 @@ impl<'a> Release<'a> {
                 first_rollback: None,
                 has_cluster_rollback: false,
                 has_held: false,
+                is_quarantined: false,
                 needs_person: false,
                 clusters_reached: 0,
                 failed_requests: 0.0,
@@ -284,8 +292,7 @@ impl<'a> Release<'a> {
         }
         self.serve();
         let measurements = self.sim.measure();
-        let is_due = self.sim.wake_at.is_some_and(|at| at <= self.sim.now);
-        if !measurements.is_empty() || !actions.is_empty() || is_due {
+        if !measurements.is_empty() || !actions.is_empty() || self.sim.is_due() {
             self.settle(&measurements);
         }
     }
@@ -406,10 +413,12 @@ impl<'a> Release<'a> {
         }
         // Without a rollback window, the success ends the run even if the simulation went on.
         let has_succeeded = self.sim.status.phase == Some(Phase::Succeeded);
-        let is_decided = has_succeeded || !self.sim.status.quarantined_revisions.is_empty();
+        let is_quarantined = !self.sim.status.quarantined_revisions.is_empty();
+        let is_decided = has_succeeded || is_quarantined;
         Outcome {
             ending: if has_succeeded { Ending::Passed } else { self.outcome.ending },
             duration: self.ended_at.unwrap_or(self.seconds()),
+            is_quarantined,
             needs_person: self.first_alert_at.is_some() && !is_decided,
             clusters_reached: self.is_reached.iter().filter(|is_reached| **is_reached).count(),
             violations: self.oracle.violations,

@@ -27,6 +27,21 @@ pub struct HeldUpdate {
     pub is_orphaned: bool,
 }
 
+/// A Deployment's rolling update that takes `Agent::update_seconds`.
+#[derive(Clone, Debug)]
+pub struct RollingUpdate {
+    pub old_images: Option<Images>,
+    seconds: i64,
+}
+
+impl RollingUpdate {
+    /// Returns the share of the pods that have been replaced.
+    pub fn share(&self, agent: &Agent) -> f64 {
+        let replaced = self.seconds * i64::from(agent.desired) / agent.update_seconds;
+        f64::from(i32::try_from(replaced).unwrap()) / f64::from(agent.desired)
+    }
+}
+
 /// One member's workload and agent state.
 #[derive(Clone, Debug)]
 #[allow(clippy::struct_excessive_bools)] // The flags are independent of each other.
@@ -47,6 +62,12 @@ pub struct Agent {
     pub is_stateful: bool,
     /// Whether replaced pods keep serving for longer than the default grace period.
     pub drains_slowly: bool,
+    /// How long it takes to replace all pods, one by one. Pod canaries and rollbacks take no time.
+    pub update_seconds: i64,
+    /// Set meanwhile.
+    pub rolling: Option<RollingUpdate>,
+    /// Whether most pods stay available meanwhile, unlike with the `Recreate` strategy.
+    pub keeps_capacity: bool,
     /// Whether a partition keeps old pods of the workload running.
     pub partial: bool,
     /// The pod canary. While it is set, only the new pods run `live_images` and `objects`.
@@ -95,6 +116,9 @@ impl Default for Agent {
             desired: 2,
             is_stateful: false,
             drains_slowly: false,
+            update_seconds: 0,
+            rolling: None,
+            keeps_capacity: true,
             partial: false,
             held: None,
             pod_canary_support: PodCanarySupport::default(),
@@ -371,7 +395,7 @@ impl Agent {
             Intent::Apply if self.has_reverted(spec) => ReportOutcome::Reverted,
             Intent::Apply if self.is_undone => ReportOutcome::Undone,
             Intent::Apply if !(started || in_sync || expected) => ReportOutcome::PreviousChanged,
-            Intent::Apply if self.never_healthy => ReportOutcome::Progressing,
+            Intent::Apply if self.never_healthy || self.rolling.is_some() || self.starts_rolling(spec) => ReportOutcome::Progressing,
             Intent::Apply | Intent::Rollback if is_bad(&desired) => ReportOutcome::Progressing,
             Intent::Apply | Intent::Rollback => ReportOutcome::Healthy,
         }
@@ -406,6 +430,22 @@ impl Agent {
                 .is_some_and(|live| spec.images().iter().any(|(container, image)| live.get(container) != Some(image))),
         };
         self.held.is_some() || (self.desired > 0 && differs)
+    }
+
+    fn starts_rolling(&self, spec: &RolloutAssignmentSpec) -> bool {
+        self.update_seconds > 0 && spec.intent == Intent::Apply && spec.pod_limit.is_none() && self.replaces_pods(spec)
+    }
+
+    /// Lets a rolling update go on for some seconds.
+    pub fn roll(&mut self, seconds: i64) {
+        self.rolling.take_if(|rolling| {
+            rolling.seconds += seconds;
+            rolling.seconds >= self.update_seconds
+        });
+    }
+
+    pub fn has_finished_rolling(&self) -> bool {
+        self.update_seconds > 0 && self.rolling.is_none() && !self.healthy
     }
 
     /// Returns what is held after the agent has written `spec`.
@@ -479,6 +519,11 @@ impl Agent {
 
     /// Sets the images or applies the manifests.
     fn apply_payload(&mut self, spec: &RolloutAssignmentSpec, images: Images, outcome: ReportOutcome) {
+        if self.starts_rolling(spec) {
+            let old_images = self.held.as_ref().map_or(&self.live_images, |held| &held.old_images).clone();
+            self.rolling = Some(RollingUpdate { old_images, seconds: 0 });
+        }
+        self.rolling.take_if(|_| spec.intent != Intent::Apply || outcome == ReportOutcome::Reverted);
         self.held = self.plan_hold(spec, outcome);
         let Some(hash) = spec.content_hash().filter(|_| spec.manifests.is_some()) else {
             return self.set_images(spec.fence, images);
@@ -558,6 +603,7 @@ impl Agent {
             revision_pods: self.revision_pods(spec, outcome),
             healthy: self.healthy,
             serving: self.healthy,
+            keeps_capacity: self.rolling.is_some() && self.keeps_capacity,
             partial: self.healthy && self.partial,
             pod_state: self.pod_state.filter(|_| !self.healthy),
             recent_crash: self

@@ -6,7 +6,7 @@ use std::ops::Range;
 use crds::QueryResult;
 use rollout_core::{DefaultRate, Timestamp};
 
-use super::agent::tag_of;
+use super::agent::{Agent, tag_of};
 use super::metrics::configured;
 use super::{Simulation, secs};
 
@@ -22,6 +22,10 @@ pub struct Load {
     pub requests: f64,
     pub server_errors: f64,
     pub client_errors: f64,
+    /// The requests that are counted without a status, or as 499.
+    pub unanswered: f64,
+    /// These are among the successful requests.
+    pub redirects: f64,
     /// The sum of the durations of the successful requests, in seconds.
     pub seconds: f64,
 }
@@ -43,15 +47,31 @@ impl Load {
         Self { requests: self.requests + per_second * 10.0, client_errors: per_second * 10.0, ..self }
     }
 
-    fn successful(self) -> f64 {
-        (self.requests - self.server_errors - self.client_errors).max(0.0)
+    /// Turns this fraction of the successful requests into ones that are counted without an answer.
+    pub fn unanswered(self, share: f64) -> Self {
+        Self { unanswered: self.unanswered + share * self.successful(), seconds: self.seconds * (1.0 - share), ..self }
     }
 
-    fn combine(self, other: Self, sign: f64) -> Self {
+    /// Turns this fraction of the successful requests into redirects.
+    pub fn redirecting(self, share: f64) -> Self {
+        Self { redirects: self.redirects + share * (self.successful() - self.redirects), ..self }
+    }
+
+    pub fn times(self, factor: f64) -> Self {
+        Self::default().combine(self, factor)
+    }
+
+    fn successful(self) -> f64 {
+        (self.requests - self.server_errors - self.client_errors - self.unanswered).max(0.0)
+    }
+
+    pub fn combine(self, other: Self, sign: f64) -> Self {
         Self {
             requests: self.requests + sign * other.requests,
             server_errors: self.server_errors + sign * other.server_errors,
             client_errors: self.client_errors + sign * other.client_errors,
+            unanswered: self.unanswered + sign * other.unanswered,
+            redirects: self.redirects + sign * other.redirects,
             seconds: self.seconds + sign * other.seconds,
         }
     }
@@ -121,6 +141,8 @@ pub struct Service {
     started_at: Timestamp,
     /// Each member's totals at the start, and at the end of each tick. The key `MEMBER/TAG` has those of the pods with one tag.
     totals: BTreeMap<String, Vec<Load>>,
+    /// The most requests per second that one pod of each member has failed in the last tick.
+    worst_pods: BTreeMap<String, f64>,
     /// Each member's tag, and the elapsed seconds when it got it.
     tags: BTreeMap<String, (String, i64)>,
     /// The pods of each member's Deployment by tag, including those that drain.
@@ -173,7 +195,14 @@ impl Service {
         let is_updated = self.tags.get(member).is_some_and(|(tag, _)| tag != "v1");
         let counter = self.renamed_counter.filter(|_| is_updated).unwrap_or(self.counter);
         let has_counter = query.contains(&format!("{counter}{{"));
-        let value = if let Some(arguments) = query.strip_prefix("quantile_over_time(") {
+        let value = if query.starts_with("quantile_over_time(0.1,") {
+            let past = (at - self.started_at).as_secs() - 3 * window;
+            let offsets = (at.as_secs() % 60..number_after(query, ")[")?.min(past + 1)).step_by(60);
+            let falls = offsets.map(|offset| read(window, offset).requests / read(window, offset + 2 * window).requests);
+            quantile(0.1, falls.filter(|factor| factor.is_finite()).collect())
+        } else if query.starts_with("max(sum by") {
+            self.worst_pods.get(member).copied()
+        } else if let Some(arguments) = query.strip_prefix("quantile_over_time(") {
             // The steps of a subquery are whole minutes.
             let offsets = (at.as_secs() % 60..number_after(query, ")[")?).step_by(60);
             // The hour before the first request was like the minutes after it.
@@ -194,6 +223,10 @@ impl Service {
         } else if query.contains("irate(") {
             let seconds = self.ingestion.as_ref().map_or(TICK, |ingestion| 2 * ingestion.scrape.max(TICK));
             Some(read(seconds, 0).successful() / secs(seconds).as_secs_f64())
+        } else if query.contains("3xx") {
+            Some(load.successful() - load.redirects)
+        } else if query.contains("499|5..") {
+            Some(load.requests - load.server_errors - load.unanswered)
         } else if query.contains("[45]..") {
             Some(load.successful())
         } else if query.contains("!~\"5..\"") {
@@ -300,7 +333,7 @@ impl Simulation {
     pub fn start_service(&mut self, load: impl FnMut(Pods<'_>) -> Load) {
         self.gates = configured();
         self.gates.success_rate = DefaultRate::default();
-        let (totals, tags, replica_sets) = Default::default();
+        let (totals, worst_pods, tags, replica_sets) = Default::default();
         self.service = Some(Service {
             counter: "http_requests_total",
             renamed_counter: None,
@@ -310,6 +343,7 @@ impl Simulation {
             ingestion: None,
             started_at: self.now,
             totals,
+            worst_pods,
             tags,
             replica_sets,
         });
@@ -346,7 +380,7 @@ impl Simulation {
         self.settle();
         for tick in 1..=seconds / TICK {
             self.serve_tick(&mut load);
-            if !self.measure().is_empty() || self.wake_at.is_some_and(|at| at <= self.now) {
+            if !self.measure().is_empty() || self.is_due() {
                 self.settle();
                 if is_done(self) {
                     return tick * TICK;
@@ -356,10 +390,15 @@ impl Simulation {
         seconds
     }
 
+    /// Returns whether the controller or an agent has something to do without a new measurement.
+    pub fn is_due(&self) -> bool {
+        self.wake_at.is_some_and(|at| at <= self.now) || self.agents.values().any(Agent::has_finished_rolling)
+    }
+
     fn serve_tick(&mut self, load: &mut impl FnMut(Pods<'_>) -> Load) {
         let service = self.service.as_mut().expect("the service has started");
         let elapsed = (self.now - service.started_at).as_secs();
-        for (member, agent) in &self.agents {
+        for (member, agent) in &mut self.agents {
             let tag = tag_of(agent.live_images.as_ref());
             let running = service.tags.entry(member.clone()).or_default();
             if running.0 != tag {
@@ -369,14 +408,15 @@ impl Simulation {
             let share = match agent.canary() {
                 Some(canary) => canary.share(),
                 None if is_last_pod => 1.0 / f64::from(agent.desired),
-                None => 1.0,
+                None => agent.rolling.as_ref().map_or(1.0, |rolling| rolling.share(agent)),
             };
             let age = elapsed - running.1;
             let pods = Pods { member, tag, newest_tag: tag, share, is_last_pod, is_draining: false, age, elapsed };
             let others = Pods { share: 1.0 - share, is_last_pod: false, ..pods };
             let mut groups = vec![pods];
-            match &agent.held {
-                Some(held) => groups.push(Pods { tag: tag_of(held.old_images.as_ref()), age: elapsed, ..others }),
+            let rolling = agent.rolling.as_ref().map(|rolling| &rolling.old_images);
+            match agent.held.as_ref().map(|held| &held.old_images).or(rolling) {
+                Some(old_images) => groups.push(Pods { tag: tag_of(old_images.as_ref()), age: elapsed, ..others }),
                 None if is_last_pod => groups.push(others),
                 None => {}
             }
@@ -391,14 +431,21 @@ impl Simulation {
             }));
             let weight = 1.0 + draining.iter().map(|(_, share)| share).sum::<f64>();
             let tick = service.totals.get(member).map_or(1, Vec::len);
-            for pods in groups {
+            // Each pod that is replaced hides one scrape interval of its requests.
+            let scrape = service.ingestion.as_ref().map_or(TICK, |ingestion| ingestion.scrape.max(TICK));
+            let hidden = rolling.map_or(0.0, |_| secs(scrape).as_secs_f64() / secs(agent.update_seconds).as_secs_f64());
+            let mut worst_pod = 0.0_f64;
+            for pods in groups.into_iter().filter(|pods| pods.share > 0.0) {
                 let pods = Pods { share: pods.share / weight, ..pods };
-                let new =
-                    if agent.desired > 0 { Load::default().combine(load(pods), pods.share) } else { Load::default() };
+                let whole = if agent.desired > 0 { load(pods) } else { Load::default() };
+                worst_pod = worst_pod.max((whole.requests - whole.successful()) / f64::from(agent.desired.max(1)));
+                let new = whole.times(pods.share * (1.0 - hidden).max(0.0));
                 service.record(member.clone(), tick, new);
                 let group = if agent.is_stateful { &u8::from(pods.is_last_pod).to_string() } else { pods.tag };
                 service.record(format!("{member}/{group}"), tick, new);
             }
+            service.worst_pods.insert(member.clone(), worst_pod / secs(TICK).as_secs_f64());
+            agent.roll(TICK);
         }
         self.advance(TICK);
     }

@@ -40,6 +40,8 @@ pub enum Column {
     NeedsPerson,
     ClusterRollback,
     FirstRollback,
+    LatestRollback,
+    Quarantined,
     TimeToPass,
     ClustersReached,
     FailedRequests,
@@ -58,6 +60,8 @@ impl Column {
             Self::NeedsPerson => "needed a person",
             Self::ClusterRollback => "retried a cluster",
             Self::FirstRollback => "first rollback: median",
+            Self::LatestRollback => "latest",
+            Self::Quarantined => "quarantined",
             Self::TimeToPass => "time to pass: median",
             Self::ClustersReached => "clusters reached",
             Self::FailedRequests => "failed requests",
@@ -73,10 +77,11 @@ impl Column {
         let percent = |matching: usize| format!("{:.1}%", 100.0 * matching as f64 / count);
         let share = |matches: fn(&Outcome) -> bool| percent(outcomes.iter().filter(|one| matches(one)).count());
         let mean = |value: fn(&Outcome) -> f64| outcomes.iter().map(|one| value(one)).sum::<f64>() / count;
+        let minutes = |seconds: Option<i64>| seconds.map_or("-".to_owned(), |seconds| format!("{:.1} min", seconds as f64 / 60.0));
         let median_minutes = |seconds: fn(&Outcome) -> Option<i64>| {
             let mut all: Vec<i64> = outcomes.iter().filter_map(|one| seconds(one)).collect();
             all.sort_unstable();
-            all.get(all.len() / 2).map_or("-".to_owned(), |seconds| format!("{:.1} min", *seconds as f64 / 60.0))
+            minutes(all.get(all.len() / 2).copied())
         };
         match self {
             Self::Releases => outcomes.len().to_string(),
@@ -87,6 +92,8 @@ impl Column {
             Self::NeedsPerson => share(|one| one.needs_person),
             Self::ClusterRollback => share(|one| one.has_cluster_rollback),
             Self::FirstRollback => median_minutes(|one| one.first_rollback),
+            Self::LatestRollback => minutes(outcomes.iter().filter_map(|one| one.first_rollback).max()),
+            Self::Quarantined => share(|one| one.is_quarantined),
             Self::TimeToPass => median_minutes(|one| (one.ending == Ending::Passed).then_some(one.duration)),
             Self::ClustersReached => format!("{:.1}", mean(|one| one.clusters_reached as f64)),
             Self::FailedRequests => format!("{:.0}", mean(|one| one.failed_requests)),

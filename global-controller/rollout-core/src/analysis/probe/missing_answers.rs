@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::analysis::series::run::{AnalysisRun, round_window};
 use crate::analysis::series::state::{PodScope, Series};
 use crate::analysis::series::unchanged::UnchangedSample;
-use crate::common::{TimeDelta, Timestamp};
+use crate::common::Timestamp;
 use crate::gate::SeriesName;
 use crate::gate::baseline::BASELINE_SECONDS;
 use crate::gate::shortfall::FleetTraffic;
@@ -59,7 +59,7 @@ pub(super) fn find_all_pods_range(series: &Series<'_>, window: i64, at: Timestam
         return series.pods.is_some().then_some(window);
     }
     // One pod's share is small, so it takes all the time since the canary fell silent to show whether that is missing.
-    let silence = TimeDelta::from_secs_f64(find_shortfall(series)?.missing_for()) + series.metric.schedule.rate_window();
+    let silence = find_shortfall(series)?.missing_for() + series.metric.schedule.rate_window();
     let age = at.saturating_since(series.since + series.metric.schedule.initial_delay());
     Some(round_window(silence.min(age).as_secs(), BASELINE_SECONDS))
 }
