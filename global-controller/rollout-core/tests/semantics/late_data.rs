@@ -85,7 +85,7 @@ fn rule_95_cluster_whose_data_has_stopped_is_not_updated() {
     let mut sim = rollout(Ingestion { stall: START - 400..START + 100, ..Ingestion::default() }, calm);
     sim.serve(60, calm);
     sim.assert_fleet("NoRequestMetrics", "v1 v1");
-    assert_message(&sim, "the latest sample is over 5m old");
+    assert_message(&sim, "earlier requests but no current samples");
     sim.serve(120, calm);
     sim.assert_fleet("Pause", "v2 v1");
 }

@@ -3,7 +3,6 @@
 use super::series::format_workload;
 use crate::analysis::series::rates::list_rate_series;
 use crate::common::{Diagnosis, MemberName, format};
-use crate::gate::evidence::data_end::MAX_LAG;
 use crate::gate::queries::mismatch::Mismatch;
 use crate::gate::{Metric, PreflightResult, SourceLabels};
 use crate::model::{Inputs, Run};
@@ -61,11 +60,12 @@ pub(super) fn describe_mismatch(
         Mismatch::ClusterLabel { label, values, names_members } => {
             return describe_cluster_label(label, values, *names_members, source, member, &set);
         }
-        Mismatch::OldData { seconds } => (
-            match seconds {
-                Some(seconds) => format!("the latest sample is about {} old", format::duration(*seconds)),
-                None => format!("the latest sample is over {} old", format::duration(MAX_LAG.as_secs())),
-            },
+        Mismatch::OldData { seconds: None } => (
+            "its queries find earlier requests but no current samples, and the query for the time of the cluster's latest sample returned nothing".to_owned(),
+            "Check that the pods are scraped, and that the cluster's samples reach Prometheus. The run continues when the queries find current samples".to_owned(),
+        ),
+        Mismatch::OldData { seconds: Some(seconds) } => (
+            format!("the latest sample is about {} old", format::duration(*seconds)),
             "Check the cluster's Prometheus or Collector, and its remote write. The run continues when recent samples arrive".to_owned(),
         ),
         Mismatch::NoClusterLabel { labels } => (

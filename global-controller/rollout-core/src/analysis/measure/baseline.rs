@@ -6,7 +6,7 @@ use super::reading::MIN_REQUESTS;
 use super::requests::count_requests;
 use super::values::checked_value;
 use crate::analysis::probe::names::{QueryName, Results, Span};
-use crate::analysis::probe::preflight_check::{BaselineProbe, ProbeKind, RECENT_SECONDS, RateProbe};
+use crate::analysis::probe::preflight_check::{BaselineProbe, DataAge, ProbeKind, RECENT_SECONDS, RateProbe};
 use crate::common::{TimeDelta, Timestamp};
 use crate::gate::baseline::{
     BaselinePeriod, COMPARABLE_FOR, DurationMeasurement, SCANNED_PER_ERROR, SIGNIFICANT_REQUESTS,
@@ -79,7 +79,7 @@ pub(super) fn read_baseline(
             if results.find_error(&[QueryName::Good(Span::Window), QueryName::Total(Span::Window)]).is_some() {
                 return BaselineReading::unread(probe);
             }
-            reading.baseline.is_lag_unknown = rate.lacks_recent_data;
+            reading.baseline.is_lag_unknown = rate.data_age != DataAge::Recent;
             if let Some(queried) = rate.instrumentation {
                 reading.needs_repeat = read_discovery(&mut reading.baseline, queried, metric, results);
             }

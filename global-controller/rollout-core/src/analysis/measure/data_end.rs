@@ -3,7 +3,7 @@
 use crds::{QueryResult, Verdict};
 
 use crate::analysis::probe::data_checks::DataCheck;
-use crate::analysis::probe::preflight_check::{BaselineProbe, ProbeKind};
+use crate::analysis::probe::preflight_check::{BaselineProbe, DataAge, ProbeKind};
 use crate::analysis::probe::request::{MeasurementRequest, RequestPurpose};
 use crate::common::{TimeDelta, Timestamp};
 use crate::gate::evidence::data_end::MAX_LAG;
@@ -37,13 +37,17 @@ pub(crate) fn measure_data_ends(
     let mut state = DataState::Ready;
     for (check, result) in std::mem::take(&mut request.data_checks).into_iter().zip(results) {
         let end = read_end(&check, result);
-        let is_too_old = end.is_some_and(|end| check.at - end > MAX_LAG);
-        // A preflight reports this like a lack of series, which a user can accept.
-        if request.is_preflight() && (is_too_old || result.values().is_ok_and(<[f64]>::is_empty)) {
-            mark_without_data(request, &check.key.rate);
+        let age = match end.map(|end| check.at - end) {
+            Some(lag) if lag > MAX_LAG => DataAge::TooOld { seconds: lag.as_secs() },
+            _ if result.values().is_ok_and(<[f64]>::is_empty) => DataAge::Unknown,
+            _ => DataAge::Recent,
+        };
+        // A preflight does not wait for such data. It reports a lack of series, which a user can accept.
+        if request.is_preflight() && age != DataAge::Recent {
+            set_data_age(request, &check.key.rate, age);
             continue;
         }
-        let is_late = is_too_old || end.is_some_and(|end| end < check.needed);
+        let is_late = matches!(age, DataAge::TooOld { .. }) || end.is_some_and(|end| end < check.needed);
         if is_late {
             state = DataState::Late;
         }
@@ -61,12 +65,14 @@ fn read_end(check: &DataCheck, result: &QueryResult) -> Option<Timestamp> {
     (check.at - end < FORGOTTEN_AFTER).then(|| end.min(check.at))
 }
 
-/// Records that the cluster has no recent sample for a series of a preflight.
-fn mark_without_data(request: &mut MeasurementRequest, rate: &SeriesName) {
+/// Records the age of the cluster's data for a series of a preflight.
+fn set_data_age(request: &mut MeasurementRequest, rate: &SeriesName, age: DataAge) {
     let RequestPurpose::Preflight(check) = &mut request.purpose else { return };
     for checked in &mut check.series {
-        if let Some(BaselineProbe { series, kind: ProbeKind::Requests(probe), .. }) = &mut checked.probe {
-            probe.lacks_recent_data |= series == rate;
+        if let Some(BaselineProbe { series, kind: ProbeKind::Requests(probe), .. }) = &mut checked.probe
+            && series == rate
+        {
+            probe.data_age = age;
         }
     }
 }

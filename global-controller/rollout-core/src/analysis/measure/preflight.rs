@@ -4,7 +4,7 @@ use crds::QueryResult;
 
 use super::baseline::{BaselineReading, read_baseline};
 use crate::analysis::probe::names::{QueryName, Results, Span};
-use crate::analysis::probe::preflight_check::{BaselineProbe, CheckedMetric, PreflightCheck, ProbeKind};
+use crate::analysis::probe::preflight_check::{BaselineProbe, CheckedMetric, DataAge, PreflightCheck, ProbeKind};
 use crate::analysis::probe::request::MeasurementRequest;
 use crate::analysis::series::timing::TWO_SCRAPES;
 use crate::common::Timestamp;
@@ -168,8 +168,21 @@ fn has_no_series(probe: &BaselineProbe, results: Results<'_>) -> bool {
     // Just after a change, the period may have fewer than two scrapes. The search has a longer range.
     let is_short = probe.seconds.is_some_and(|seconds| seconds <= TWO_SCRAPES.as_secs());
     let is_found = || probe.stored.discovery.search.read(results.discovery()).is_ok();
-    matches!(&probe.kind, ProbeKind::Requests(rate) if rate.lacks_recent_data)
+    matches!(&probe.kind, ProbeKind::Requests(rate) if lacks_recent_samples(rate.data_age, results))
         || (results.is_empty(QueryName::Total(Span::Window)) && !(is_short && is_found()))
+}
+
+/// Returns whether the workload's samples have stopped. A data check without series does not show that, so the workload's own
+/// queries over the last minutes decide.
+fn lacks_recent_samples(age: DataAge, results: Results<'_>) -> bool {
+    match age {
+        DataAge::Recent => false,
+        DataAge::TooOld { .. } => true,
+        DataAge::Unknown => {
+            let recent = [QueryName::Total(Span::Current), QueryName::Successful(Span::Recent)];
+            recent.into_iter().all(|name| results.number(name).is_none())
+        }
+    }
 }
 
 /// Returns what was found instead of the workload's series, if it has none.
@@ -179,7 +192,8 @@ fn find_mismatch(probe: &BaselineProbe, results: Results<'_>, at: Timestamp) -> 
         return None;
     }
     if !results.is_empty(QueryName::Total(Span::Window)) {
-        return Some(Mismatch::OldData { seconds: None });
+        let seconds = if let DataAge::TooOld { seconds } = rate.data_age { Some(seconds) } else { None };
+        return Some(Mismatch::OldData { seconds });
     }
     let search = rate.mismatch.as_ref()?;
     let labels = search.source.as_ref().unwrap_or(SourceLabels::standard());

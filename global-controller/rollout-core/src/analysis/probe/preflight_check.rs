@@ -57,6 +57,18 @@ pub(crate) enum ProbeKind {
     Value(Condition),
 }
 
+/// How old the latest sample of a cluster is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DataAge {
+    /// Nothing shows that it is too old.
+    Recent,
+    TooOld {
+        seconds: i64,
+    },
+    /// The check has returned no series. The data may have ended, or the series that it reads may have other labels.
+    Unknown,
+}
+
 /// What a probe needs to read a success rate, and to tell whether the member is already failing (rule 91).
 #[derive(Clone, Debug, PartialEq)]
 #[allow(clippy::struct_excessive_bools)] // The flags are independent facts.
@@ -66,8 +78,8 @@ pub(crate) struct RateProbe {
     pub instrumentation: Option<Instrumentation>,
     /// The search for what the workload has instead, if an earlier preflight found no series.
     pub mismatch: Option<Box<MismatchSearch>>,
-    /// Whether the cluster's data has ended too long ago, or was never there.
-    pub lacks_recent_data: bool,
+    /// What the check for the end of the cluster's data has shown.
+    pub data_age: DataAge,
     /// The range of the queries for the current requests.
     pub current_seconds: i64,
     /// Whether the period of the baseline begins after the earlier pods have drained.

@@ -7,7 +7,8 @@ use crds::MeasuredWorkload;
 use super::data_checks::{CheckedSeries, DataCheck};
 use super::names::{NamedTemplates, QueryName, Span};
 use super::preflight_check::{
-    BaselineProbe, CheckedMetric, MismatchSearch, PreflightCheck, ProbeKind, RECENT_SECONDS, RateProbe, WINDOW_SECONDS,
+    BaselineProbe, CheckedMetric, DataAge, MismatchSearch, PreflightCheck, ProbeKind, RECENT_SECONDS, RateProbe,
+    WINDOW_SECONDS,
 };
 use super::trusted_state::TrustedState;
 use crate::analysis::series::baselines::find_preflight;
@@ -175,7 +176,7 @@ impl RequestBuilder<'_> {
             limits,
             instrumentation,
             mismatch,
-            lacks_recent_data: false,
+            data_age: DataAge::Recent,
             current_seconds: self.trusted.current_seconds().unwrap_or(0),
             is_drained: self.trusted.drained_seconds >= seconds,
             is_retry: self.trusted.is_due_for_retry,
