@@ -251,9 +251,24 @@ pub(crate) fn check_gate_hold(view: RunView<'_>) -> Result<(), WaitingOn> {
     check_hold(GateReport::of_view(view).hold())
 }
 
+/// Checks that the gate of a run in progress has neither failed nor found such evidence, whatever else the run waits for.
+pub(crate) fn check_gate(view: RunView<'_>) -> Result<(), WaitingOn> {
+    let gate = GateReport::of_view(view);
+    match gate.failure() {
+        Some(failure) => Err(failure_reason(view.run, failure)),
+        None => check_hold(gate.hold()),
+    }
+}
+
 fn check_hold(hold: Option<Hold<'_>>) -> Result<(), WaitingOn> {
     let Some(hold) = hold else { return Ok(()) };
-    Err(WaitingOn::GateHold { hold: hold.kind, text: describe_hold(&hold), has_failures: hold.has_failures() })
+    Err(WaitingOn::GateHold {
+        hold: hold.kind,
+        text: describe_hold(&hold),
+        has_failures: hold.has_failures(),
+        lacks_requests: hold.lacks_requests(),
+        member: hold.member().cloned(),
+    })
 }
 
 /// Checks whether a run in progress may end its current phase: the updates of a step, its pause, or the soak. If only an

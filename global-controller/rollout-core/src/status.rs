@@ -11,6 +11,7 @@ pub(crate) mod policies;
 pub(crate) mod reason;
 pub(crate) mod steps;
 mod version;
+pub(crate) mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,7 @@ use crds::{
 
 use crate::analysis::assess::report::GateReport;
 use crate::analysis::describe::gaps::list_gaps;
+use crate::analysis::describe::hold::describe_hold;
 use crate::analysis::describe::report::describe_outcome;
 use crate::analysis::describe::warnings::gate_warnings;
 use crate::analysis::describe::window::describe_window_result;
@@ -40,7 +42,7 @@ use crate::progress::rollback::RollbackCategory;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
 use crate::recovery::checkpoint::Checkpoint;
-use crate::waiting::{CommandTarget, WaitingOn};
+use crate::waiting::{UserImpact, WaitingOn};
 use actions::AvailableActions;
 use version::summarize_version;
 
@@ -79,8 +81,8 @@ pub fn summarize(state: &RolloutState, inputs: &Inputs) -> Summary {
     let tally = Tally::of(state, &inputs);
     let rollout_view = RolloutView::new(state, &inputs, &tally);
     let waiting = reason::select_reason(rollout_view);
-    let catch_up_hold =
-        reason::catch_up_hold(rollout_view, waiting.as_ref()).or_else(|| Some(reason::earlier_hold(rollout_view)?.1));
+    let catch_up = reason::catch_up_hold(rollout_view, waiting.as_ref());
+    let catch_up_hold = state.accepted_run().zip(catch_up).or_else(|| reason::earlier_hold(rollout_view));
     let gates = state.active_runs().map(|run| (&run.revision, GateReport::of(run, state, &inputs))).collect();
     let view = StatusView {
         members: MemberScan::of(state, &inputs),
@@ -99,8 +101,8 @@ struct StatusView<'a> {
     rollout_view: RolloutView<'a>,
     members: MemberScan,
     waiting: Option<WaitingOn>,
-    /// The reason the catch-up or an earlier run is on hold, reported in addition to `waiting`.
-    catch_up_hold: Option<WaitingOn>,
+    /// The catch-up or an earlier run that is on hold, with its reason. It is reported in addition to `waiting`.
+    catch_up_hold: Option<(&'a Run, WaitingOn)>,
     /// The gate's report for each run in progress.
     gates: BTreeMap<&'a Revision, GateReport<'a>>,
     actions: AvailableActions<'a>,
@@ -244,11 +246,7 @@ impl StatusView<'_> {
     fn waiting_status(&self, waiting: &WaitingOn, run: Option<&Run>) -> WaitingOnStatus {
         let state = self.state();
         let Some(run) = run.or(state.run()) else { return waiting.status(self.name(), self.inputs()) };
-        // If v2 and v3 are both in progress, a suggested command must say which one it is for.
-        let has_earlier_runs = state.active_runs().any(|run| run.number < state.header.runs_started);
-        let revision = has_earlier_runs.then_some(&run.revision);
-        let actions = self.actions.of_run(run, Some(waiting));
-        waiting.status_for(CommandTarget { rollout: self.name(), revision, actions: &actions }, self.inputs())
+        wait::describe_wait(self.rollout_view, waiting, run, &self.actions.of_run(run, Some(waiting)))
     }
 
     /// Adds the queries of the gate that causes the wait to [`Self::waiting_status`].
@@ -566,7 +564,7 @@ impl StatusView<'_> {
         let current =
             outcome.and_then(|outcome| Some((outcome.verdict(), describe_outcome(outcome)?, outcome.queries())));
         let schedule_message = "Each updated cluster is measured from the time it is healthy";
-        let (verdict, message, evidence) = match current.or(last_result) {
+        let (verdict, message, evidence) = match self.gate_hold_result(report).or(current).or(last_result) {
             Some(result) => result,
             // No more measurements will be taken.
             None if state.run().is_some_and(Run::is_finished) => return None,
@@ -582,14 +580,34 @@ impl StatusView<'_> {
         })
     }
 
+    /// Returns the result of a gate that holds the latest run or its catch-up. The other series may pass meanwhile, and
+    /// so has the last pause.
+    fn gate_hold_result(&self, report: Option<&GateReport<'_>>) -> Option<(Option<Verdict>, String, QueryEvidence)> {
+        if report.is_some_and(|report| report.failure().is_some()) {
+            return None;
+        }
+        let (verdict, text) = match &self.waiting {
+            Some(WaitingOn::GateHold { hold, text, .. }) => (hold.verdict(), text.clone()),
+            Some(WaitingOn::CatchUpAnalysis { verdict: Some(verdict), text, .. }) => (*verdict, text.clone()),
+            _ => report?.hold().map(|hold| (hold.kind.verdict(), describe_hold(&hold)))?,
+        };
+        let queries = report.map(|report| report.outcome().queries()).unwrap_or_default();
+        Some((Some(verdict), text, queries))
+    }
+
     /// Returns the verdict, message and queries of the gate that failed the run or that passed last, if any.
     fn last_gate_result(&self) -> Option<(Option<Verdict>, String, QueryEvidence)> {
         let run = self.state().run()?;
         if let Some(evidence) = run.failed_analysis() {
             return Some((Some(Verdict::Fail), run.describe_failure(), evidence.clone()));
         }
-        (!run.gating.pass_evidence.is_empty())
-            .then(|| (Some(Verdict::Pass), run.gating.pass_evidence.clone(), QueryEvidence::default()))
+        if run.gating.pass_evidence.is_empty() {
+            return None;
+        }
+        let is_outdated =
+            self.waiting.as_ref().and_then(WaitingOn::user_impact).is_some_and(UserImpact::may_be_harmful);
+        let prefix = if is_outdated { "before this hold, " } else { "" };
+        Some((Some(Verdict::Pass), format!("{prefix}{}", run.gating.pass_evidence), QueryEvidence::default()))
     }
 
     /// Explains why no metrics are checked, and how a pause ends instead (rule 26).

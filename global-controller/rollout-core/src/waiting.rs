@@ -3,6 +3,7 @@
 //! Conditions, Events, the API and the dashboard all use the same [`WaitingOn`] value, and [`WaitingOn::message`] is
 //! the only place that formats it.
 
+mod impact;
 mod messages;
 #[cfg(test)]
 mod messages_test;
@@ -26,7 +27,8 @@ use crate::planning::dependencies::DependencyWait;
 use crate::planning::policy::{Opening, PolicyBlock};
 use crate::progress::pod_canary::first_pod_canary;
 use crate::progress::reports::MemberProblem;
-pub(crate) use steps::CommandTarget;
+pub(crate) use impact::{Impact, UserImpact};
+pub(crate) use steps::{CommandTarget, explain_hint};
 
 /// The reason a rollout is waiting.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -444,6 +446,10 @@ pub enum WaitingOn {
         text: String,
         /// Whether requests also fail beyond the error budget.
         has_failures: bool,
+        /// Whether the evidence is that requests are missing.
+        lacks_requests: bool,
+        /// The member that shows the evidence, if it is a single one.
+        member: Option<MemberName>,
     },
     /// The preflight is running or has failed, so the next members are not updated yet.
     Preflight {
@@ -582,18 +588,27 @@ impl WaitingOn {
         }
     }
 
-    /// Returns the waiting reason in the form used by the status and by plans.
+    /// Returns the waiting reason in the form used by plans, and by the status before the first run.
     pub(crate) fn status(&self, rollout: &RolloutName, inputs: &Inputs) -> WaitingOnStatus {
-        self.status_for(CommandTarget::of(rollout), inputs)
+        self.status_for(CommandTarget::of(rollout), None, inputs)
     }
 
-    /// Returns [`Self::status`] with the commands that apply to one run.
-    pub(crate) fn status_for(&self, target: CommandTarget<'_>, inputs: &Inputs) -> WaitingOnStatus {
+    /// Returns [`Self::status`] with the commands that apply to one run, and the impact on its users.
+    pub(crate) fn status_for(
+        &self,
+        target: CommandTarget<'_>,
+        impact: Option<&Impact>,
+        inputs: &Inputs,
+    ) -> WaitingOnStatus {
+        let message = self.message_with_problem(target.rollout, inputs);
         WaitingOnStatus {
             reason: self.reason(),
-            message: self.message_with_problem(target.rollout, inputs),
+            message: match impact {
+                Some(impact) => impact.frame(&message, target.rollout),
+                None => message,
+            },
             until: self.until().map(Timestamp::to_time),
-            next_steps: steps::next_steps(self, target),
+            next_steps: steps::next_steps(self, target, impact),
             queries: if let Self::Preflight { diagnosis, .. } = self { diagnosis.queries.clone() } else { Vec::new() },
             details: self.details(),
         }
@@ -601,12 +616,24 @@ impl WaitingOn {
 
     /// Returns what a user can do to end the wait, the most likely remedy first.
     pub fn next_steps(&self, rollout: &RolloutName) -> Vec<crds::NextStep> {
-        steps::next_steps(self, CommandTarget::of(rollout))
+        steps::next_steps(self, CommandTarget::of(rollout), None)
     }
 
     /// Returns the message followed by the next steps, for Events and alerts, which have no other fields.
     pub(crate) fn message_with_steps(&self, rollout: &RolloutName, inputs: &Inputs) -> String {
-        format::truncate_middle(&self.status(rollout, inputs).message_with_steps(), format::MAX_MESSAGE_CHARS)
+        self.join_steps(self.status(rollout, inputs), rollout)
+    }
+
+    /// Returns the message of this reason's `status` followed by its next steps, at most 1024 characters long.
+    pub(crate) fn join_steps(&self, mut status: WaitingOnStatus, rollout: &RolloutName) -> String {
+        // A cut in the middle of the line would remove the exposure and the safe command, so the last steps go first.
+        if self.user_impact().is_some() {
+            let room = format::MAX_MESSAGE_CHARS.saturating_sub(explain_hint(rollout).len());
+            while status.next_steps.len() > 1 && status.message_with_steps().chars().count() > room {
+                status.next_steps.pop();
+            }
+        }
+        format::truncate_middle(&status.message_with_steps(), format::MAX_MESSAGE_CHARS)
     }
 
     /// Adds a reason why a planned rollout would not start. Any but the first also becomes a warning.

@@ -8,12 +8,15 @@ use super::{authors, deletion, history, release, rollback, start};
 use crate::analysis::assess::delayed::find_delay;
 use crate::analysis::assess::report::GateReport;
 use crate::common::{MemberName, RunId, ShortList, Timestamp};
-use crate::model::{Decision, EventKind, RolloutState};
+use crate::model::{Decision, EventKind, RolloutState, Run};
+use crate::planning::next_run::current_run;
 use crate::planning::removal::prune_delay_end;
 use crate::progress::category::Category;
+use crate::progress::view::RolloutView;
 use crate::recovery::hub::missing_hold_end;
 use crate::status::alerts;
 use crate::status::reason::{catch_up_hold, earlier_hold, select_reason};
+use crate::status::wait::format_wait;
 use crate::waiting::WaitingOn;
 
 /// Completes the draft, and returns the decision. `before` is the state that it started from.
@@ -34,7 +37,7 @@ pub(super) fn finish_decision(draft: &mut Draft<'_>, before: &RolloutState) -> D
         // Another decision follows immediately. A hold or alert that is derived from incomplete records could be wrong,
         // so raise only the alerts that follow from the runs themselves, and resolve none.
         let firing_alerts = alerts::run_alerts(&draft.state, inputs);
-        draft.state.header.alerts.raise(firing_alerts.keys(), inputs.now);
+        draft.state.header.alerts.raise(firing_alerts, inputs.now);
     }
     let wake_at = next_decision_time(draft);
     let mut state = draft.state.clone();
@@ -60,36 +63,51 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
     let waiting = select_reason(view);
     let catch_up = catch_up_hold(view, waiting.as_ref());
     let firing_alerts = alerts::firing_alerts(view, waiting.as_ref(), catch_up.as_ref());
+    let header = &view.state.header;
+    let new_alerts = firing_alerts.iter().filter(|(key, _)| !header.alerts.is_firing(key));
+    let new_alerts = new_alerts.map(|(key, cause)| (key.clone(), cause.describe(view))).collect();
+    let firing_keys = firing_alerts.into_keys().collect();
+
+    let run = current_run(view.state, view.inputs).or(view.state.run());
+    let hold = waiting.filter(WaitingOn::is_hold);
+    let hold = hold.map(|hold| HoldReport::of(view, &hold, run, header.held_for.as_ref()));
     // One field serves the catch-up and the earlier runs of a pipeline. If both hold, only the catch-up is reported.
+    let last_reason = header.catch_up_held_for.as_ref();
     let (earlier_run, other_hold) = match catch_up {
-        Some(_) => (None, catch_up),
-        None => earlier_hold(view).map(|(run, hold)| (run.id, hold)).unzip(),
+        Some(hold) => (None, Some(HoldReport::of(view, &hold, view.state.accepted_run(), last_reason))),
+        None => {
+            earlier_hold(view).map(|(run, hold)| (run.id, HoldReport::of(view, &hold, Some(run), last_reason))).unzip()
+        }
     };
-    let last_reason = draft.state.header.held_for.take();
-    draft.state.header.held_for = report_hold(draft, last_reason.as_ref(), waiting.filter(WaitingOn::is_hold), None);
-    let last_reason = draft.state.header.catch_up_held_for.take();
-    draft.state.header.catch_up_held_for = report_hold(draft, last_reason.as_ref(), other_hold, earlier_run);
+    draft.state.header.held_for = hold.map(|hold| hold.emit(draft, None));
+    draft.state.header.catch_up_held_for = other_hold.map(|hold| hold.emit(draft, earlier_run));
     let header = &mut draft.state.header;
-    header.alerts.raise(firing_alerts.keys(), draft.inputs.now);
-    header.alerts.resolve_others(&firing_alerts, draft.inputs.now);
+    header.alerts.raise(new_alerts, draft.inputs.now);
+    header.alerts.resolve_others(&firing_keys, draft.inputs.now);
 }
 
-/// Emits a warning Event unless the hold has the same reason as in the last decision. Returns its reason.
-fn report_hold(
-    draft: &mut Draft<'_>,
-    last_reason: Option<&Reason>,
-    hold: Option<WaitingOn>,
-    run: Option<RunId>,
-) -> Option<Reason> {
-    let hold = hold?;
-    if last_reason != Some(&hold.reason()) {
-        let message = hold.message_with_steps(&draft.state.header.name, draft.inputs);
-        match run {
-            Some(id) => draft.emit_run_event(id, EventKind::Warning, hold.reason(), &message),
-            None => draft.emit_event(EventKind::Warning, hold.reason(), &message),
-        }
+/// The reason of a hold, with the message of its Event unless the last decision had the same reason.
+struct HoldReport {
+    reason: Reason,
+    message: Option<String>,
+}
+
+impl HoldReport {
+    fn of(view: RolloutView<'_>, hold: &WaitingOn, run: Option<&Run>, last_reason: Option<&Reason>) -> Self {
+        let reason = hold.reason();
+        let message = (last_reason != Some(&reason)).then(|| format_wait(view, hold, run));
+        Self { reason, message }
     }
-    Some(hold.reason())
+
+    /// Emits a warning Event if the hold is new. Returns its reason.
+    fn emit(self, draft: &mut Draft<'_>, run: Option<RunId>) -> Reason {
+        match (self.message, run) {
+            (Some(message), Some(id)) => draft.emit_run_event(id, EventKind::Warning, self.reason.clone(), &message),
+            (Some(message), None) => draft.emit_event(EventKind::Warning, self.reason.clone(), &message),
+            (None, _) => {}
+        }
+        self.reason
+    }
 }
 
 /// Returns the time at which to decide again if no input changes before then.

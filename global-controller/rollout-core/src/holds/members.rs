@@ -56,7 +56,13 @@ pub(super) fn check_health(view: RunView<'_>) -> Result<(), WaitingOn> {
 fn check_earlier_stages(view: RunView<'_>) -> Result<(), WaitingOn> {
     require_none(view.problems(Category::UnhealthyTooLong), |members| {
         let text = format!("workload no longer healthy on {}: {}", members.subject(), members.format_causes());
-        WaitingOn::GateHold { hold: GateHold::EarlierStageFailing, text, has_failures: false }
+        WaitingOn::GateHold {
+            hold: GateHold::EarlierStageFailing,
+            text,
+            has_failures: false,
+            lacks_requests: false,
+            member: None,
+        }
     })?;
     require_none(view.problems(Category::Unhealthy), |members| match no_longer_healthy(view, members) {
         WaitingOn::MemberDisrupted { members, until, .. } => {

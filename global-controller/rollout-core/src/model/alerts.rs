@@ -1,6 +1,6 @@
 //! The alerts that a rollout has raised, as stored in its header.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{Reason, Revision};
 use serde::{Deserialize, Serialize};
@@ -72,6 +72,10 @@ pub struct RaisedAlert {
     /// The time at which the alert was resolved, or `None` while it fires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
+    /// The text with which the alert was raised, while it fires. It is sent if the cause has ended before the alert. Updating
+    /// it would need a commit for every measurement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
 }
 
 /// The firing and recently resolved alerts of a rollout, each listed once.
@@ -145,21 +149,26 @@ impl Alerts {
         self.0.iter().find(|raised| raised.until.is_none() && is_hold(&raised.key)).map(|raised| raised.since)
     }
 
-    /// Raises the alerts that are not already firing. A resolved alert that recurs gets a new start time.
-    pub(crate) fn raise<'a>(&mut self, keys: impl Iterator<Item = &'a AlertKey>, now: Timestamp) {
-        for key in keys {
-            if self.0.iter().any(|raised| raised.key == *key && raised.until.is_none()) {
+    pub(crate) fn is_firing(&self, key: &AlertKey) -> bool {
+        self.0.iter().any(|raised| raised.key == *key && raised.until.is_none())
+    }
+
+    /// Raises the alerts that are not already firing, each with its text. A resolved alert that recurs gets a new start time.
+    pub(crate) fn raise(&mut self, texts: BTreeMap<AlertKey, String>, now: Timestamp) {
+        for (key, text) in texts {
+            if self.is_firing(&key) {
                 continue;
             }
-            self.0.retain(|raised| raised.key != *key);
-            self.0.push(RaisedAlert { key: key.clone(), since: now, until: None });
+            self.0.retain(|raised| raised.key != key);
+            self.0.push(RaisedAlert { key, since: now, until: None, text: Some(text) });
         }
     }
 
     /// Resolves the alerts that are not in `firing`, and evicts the oldest resolved alerts.
-    pub(crate) fn resolve_others(&mut self, firing: &BTreeMap<AlertKey, String>, now: Timestamp) {
-        for raised in self.0.iter_mut().filter(|raised| raised.until.is_none()) {
-            raised.until = (!firing.contains_key(&raised.key)).then_some(now);
+    pub(crate) fn resolve_others(&mut self, firing: &BTreeSet<AlertKey>, now: Timestamp) {
+        for raised in self.0.iter_mut().filter(|raised| raised.until.is_none() && !firing.contains(&raised.key)) {
+            raised.until = Some(now);
+            raised.text = None;
         }
         // The firing alerts come first, and then the resolved ones, oldest first.
         self.0.sort_by_key(|raised| (raised.until, raised.since));

@@ -2,7 +2,7 @@
 //! alerts with the same start times.
 //!
 //! ```text
-//! decide ──▶ header.alerts: key, since, until ──▶ alerts ──▶ labels, texts, times ──▶ Alertmanager
+//! decide ──▶ header.alerts: key, times, first text ──▶ alerts ──▶ labels, texts, times ──▶ Alertmanager
 //! ```
 //!
 //! An alert keeps the same labels while it fires. Details that change, such as counts and names, go in the description.
@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use crds::Verdict;
 
 use super::reason::{catch_up_hold, degraded_after_success, earlier_reasons, select_reason};
+use super::wait::format_wait;
 use crate::common::{RolloutName, TimeDelta, Timestamp, format};
 use crate::holds::check_gate_hold;
 use crate::holds::members::unreachable_reason;
@@ -21,7 +22,7 @@ use crate::planning::next_run::run_ahead_of_queue;
 use crate::progress::category::Category;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
-use crate::waiting::{PayloadDescription, WaitingOn};
+use crate::waiting::{PayloadDescription, WaitingOn, explain_hint};
 
 /// How long a resolved alert continues to be sent. Alertmanager expires its notification log after
 /// five days.
@@ -42,6 +43,25 @@ pub struct Alert {
     pub since: Timestamp,
     /// The time at which the alert was resolved, or `None` while it fires.
     pub until: Option<Timestamp>,
+}
+
+/// Why an alert fires. Describing a wait may read the record of every member, so a decision does that only for a new alert.
+pub(crate) enum AlertCause<'a> {
+    Text(String),
+    Wait(Box<WaitingOn>, Option<&'a Run>),
+}
+
+impl<'a> AlertCause<'a> {
+    fn wait(waiting: WaitingOn, run: Option<&'a Run>) -> Self {
+        Self::Wait(Box::new(waiting), run)
+    }
+
+    pub fn describe(&self, view: RolloutView<'_>) -> String {
+        match self {
+            Self::Text(text) => format::truncate_middle(text, format::MAX_MESSAGE_CHARS),
+            Self::Wait(waiting, run) => format_wait(view, waiting, *run),
+        }
+    }
 }
 
 impl AlertKind {
@@ -94,28 +114,30 @@ pub fn alerts(state: &RolloutState, inputs: &Inputs) -> Vec<Alert> {
     let view = RolloutView::new(state, &inputs, &tally);
     let waiting = select_reason(view);
     let catch_up = catch_up_hold(view, waiting.as_ref());
-    let mut texts = firing_alerts(view, waiting.as_ref(), catch_up.as_ref());
+    let causes = firing_alerts(view, waiting.as_ref(), catch_up.as_ref());
     let unexpired_alerts = raised.iter().filter(|raised| !is_expired(raised, now));
-    let alert = |RaisedAlert { key, since, until }: &RaisedAlert| Alert {
-        kind: key.kind,
-        labels: key.labels(&state.header.name),
-        summary: key.kind.summary(&state.header.name, describe_payload(key, state, &inputs).as_ref()),
-        description: match until {
-            Some(_) => "Resolved".to_owned(),
-            // The explain command needs the rollout object.
-            None if state.header.missing_since.is_some() => texts.remove(key).unwrap_or_default(),
-            None => format_description(&texts.remove(key).unwrap_or_default(), &state.header.name),
-        },
-        since: *since,
-        until: *until,
+    unexpired_alerts.map(|raised| build_alert(raised, causes.get(&raised.key), view)).collect()
+}
+
+fn build_alert(raised: &RaisedAlert, cause: Option<&AlertCause<'_>>, view: RolloutView<'_>) -> Alert {
+    let RaisedAlert { key, since, until, text } = raised;
+    let header = &view.state.header;
+    let summary = key.kind.summary(&header.name, describe_payload(key, view.state, view.inputs).as_ref());
+    let description = if until.is_some() {
+        "Resolved".to_owned()
+    } else {
+        // An alert fires until a complete decision resolves it, which can be a while after its cause has ended.
+        let text = cause.map(|cause| cause.describe(view)).or_else(|| text.clone()).unwrap_or_else(|| summary.clone());
+        // The explain command needs the rollout object.
+        if header.missing_since.is_some() { text } else { format_description(&text, &header.name) }
     };
-    unexpired_alerts.map(alert).collect()
+    Alert { kind: key.kind, labels: key.labels(&header.name), summary, description, since: *since, until: *until }
 }
 
 /// Appends the `explain` command to an alert's text. A long text is shortened in the middle so that the command is
 /// never cut.
 pub(super) fn format_description(text: &str, rollout: &RolloutName) -> String {
-    let hint = format!(". For details, run: kubectl clusterrollout explain {rollout}");
+    let hint = explain_hint(rollout);
     let max_chars = format::MAX_MESSAGE_CHARS.saturating_sub(hint.chars().count());
     format!("{}{hint}", format::truncate_middle(text.trim_end_matches('.'), max_chars))
 }
@@ -134,26 +156,26 @@ fn is_expired(raised: &RaisedAlert, now: Timestamp) -> bool {
     raised.until.is_some_and(|until| until + RESOLVED_RETENTION < now)
 }
 
-/// Returns all alerts that should fire now, each with its text. `catch_up` is the reason the catch-up is on hold, if it
+/// Returns all alerts that should fire now, each with its cause. `catch_up` is the reason the catch-up is on hold, if it
 /// is.
-pub(crate) fn firing_alerts(
-    view: RolloutView<'_>,
+pub(crate) fn firing_alerts<'a>(
+    view: RolloutView<'a>,
     waiting: Option<&WaitingOn>,
     catch_up: Option<&WaitingOn>,
-) -> BTreeMap<AlertKey, String> {
+) -> BTreeMap<AlertKey, AlertCause<'a>> {
     let state = view.state;
     let inputs = view.inputs;
-    let name = &state.header.name;
-    let mut firing = run_alerts(state, inputs);
+    let mut firing: BTreeMap<_, _> =
+        run_alerts(state, inputs).into_iter().map(|(key, text)| (key, AlertCause::Text(text))).collect();
     let current_run = state.run().filter(|run| is_desired(run, state, inputs));
-    let mut add = |key: AlertKey, text: String| {
-        firing.entry(key).or_insert(text);
+    let mut add = |key: AlertKey, cause: AlertCause<'a>| {
+        firing.entry(key).or_insert(cause);
     };
     let earlier = earlier_reasons(view);
     let current = current_run.map(|run| (run, waiting));
     for (run, waiting) in earlier.iter().map(|(run, reason)| (*run, Some(reason))).chain(current) {
         if let Some(unreachable) = unreachable_members(view, run, waiting) {
-            add(AlertKey::of(AlertKind::MembersUnreachable, Some(run)), unreachable.message_with_steps(name, inputs));
+            add(AlertKey::of(AlertKind::MembersUnreachable, Some(run)), AlertCause::wait(unreachable, Some(run)));
         }
         // A manual pause or an unhealthy member must not hide that users are hurt.
         if matches!(
@@ -163,7 +185,7 @@ pub(crate) fn firing_alerts(
             && let Err(hold) = check_gate_hold(view.of(run))
             && let Some(key) = hold_alert(Some(run), &hold)
         {
-            add(key, hold.message_with_steps(name, inputs));
+            add(key, AlertCause::wait(hold, Some(run)));
         }
         // Fire for as long as the step awaits approval, not only while the latest measurements pass, because measurements
         // fluctuate.
@@ -175,29 +197,30 @@ pub(crate) fn firing_alerts(
                 step: Some(run.step_number()),
                 ..AlertKey::of(AlertKind::ApprovalWaiting, Some(run))
             };
-            add(key, WaitingOn::approval(run, members, view.state).message_with_steps(name, inputs));
+            add(key, AlertCause::wait(WaitingOn::approval(run, members, view.state), Some(run)));
         }
     }
     if let Some(hold) = catch_up {
         let key = AlertKey { reason: Some(hold.reason()), ..AlertKey::of(AlertKind::Held, state.accepted_run()) };
-        add(key, hold.message_with_steps(name, inputs));
+        add(key, AlertCause::wait(hold.clone(), state.accepted_run()));
     }
     if let Some(run) = state.accepted_run()
         && let Some(text) = describe_failed_catch_up(view.of(run))
     {
-        add(AlertKey::of(AlertKind::GateFailed, Some(run)), text);
+        add(AlertKey::of(AlertKind::GateFailed, Some(run)), AlertCause::Text(text));
     }
     if let Some(degraded) = degraded_after_success(state, inputs) {
-        add(AlertKey::of(AlertKind::GateFailed, state.successful_run()), degraded.message_with_steps(name, inputs));
+        let run = state.successful_run();
+        add(AlertKey::of(AlertKind::GateFailed, run), AlertCause::wait(degraded, run));
     }
     if let Some(incomplete) = incomplete_rollback(view).filter(WaitingOn::is_hold) {
         let run = state.runs.iter().rfind(|run| run.is_rolled_back());
-        add(AlertKey::of(AlertKind::RollbackIncomplete, run), incomplete.message_with_steps(name, inputs));
+        add(AlertKey::of(AlertKind::RollbackIncomplete, run), AlertCause::wait(incomplete, run));
     }
     let current = waiting.map(|waiting| (current_run, waiting));
     for (run, waiting) in earlier.iter().map(|(run, reason)| (Some(*run), reason)).chain(current) {
         if let Some(key) = hold_alert(run, waiting) {
-            add(key, waiting.message_with_steps(name, inputs));
+            add(key, AlertCause::wait(waiting.clone(), run));
         }
     }
     // While a cluster may still run v2, no alert may say that v2 was rolled back.
@@ -258,6 +281,7 @@ pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Aler
         run.describe_failure().trim_end_matches('.'),
         PayloadDescription::of(&run.revision, &run.payload).revision_with_content()
     );
+    let text = format::truncate_middle(&text, format::MAX_MESSAGE_CHARS);
     std::iter::once(phase_alert).chain(gate_alert).map(|kind| (AlertKey::of(kind, Some(run)), text.clone())).collect()
 }
 

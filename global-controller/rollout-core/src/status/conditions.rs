@@ -4,6 +4,7 @@
 use crds::{Reason, WaitKind};
 
 use super::reason::degraded_after_success;
+use super::wait::format_wait;
 use super::{ConditionSummary, StatusView};
 use crate::analysis::describe::warnings::readiness_probe_warning;
 use crate::common::{MemberName, format};
@@ -156,8 +157,8 @@ fn stalled_condition(view: &StatusView<'_>) -> ConditionSummary {
 /// Returns the `Degraded` condition, which covers the run and, while it is on hold, the catch-up.
 fn degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
     let of_run = run_degraded_condition(view);
-    let Some(hold) = &view.catch_up_hold else { return of_run };
-    let text = format!("{}. {}", of_run.message, hold.message_with_steps(view.name(), view.inputs()));
+    let Some((run, hold)) = &view.catch_up_hold else { return of_run };
+    let text = format!("{}. {}", of_run.message, format_wait(view.rollout_view, hold, Some(run)));
     condition(of_run.kind, of_run.status, &of_run.reason, &text)
 }
 
@@ -324,9 +325,9 @@ fn aborted_suffix(run: &Run) -> String {
 }
 
 fn waiting_condition(kind: &'static str, status: bool, waiting: &WaitingOn, view: &StatusView<'_>) -> ConditionSummary {
-    let waiting = view.waiting_status(waiting, view.current_run());
+    let described = view.waiting_status(waiting, view.current_run());
     // Helm, Flux and Argo CD show only a condition, so it includes the next steps.
-    condition(kind, Some(status), waiting.reason.as_str(), &waiting.message_with_steps())
+    condition(kind, Some(status), waiting.reason().as_str(), &waiting.join_steps(described, view.name()))
 }
 
 fn condition(kind: &'static str, status: Option<bool>, reason: &str, message: &str) -> ConditionSummary {

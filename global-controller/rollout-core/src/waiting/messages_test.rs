@@ -209,7 +209,7 @@ examples! {
     CatchUpAnalysis { members: names(), text: EVIDENCE.into(), until: None, verdict: Some(verdict) } for verdict in VERDICTS;
     SourceMissing { source } for source in sources();
     Gate { verdict: Some(verdict), text: EVIDENCE.into(), is_hold: true } for verdict in VERDICTS;
-    GateHold { hold, text: EVIDENCE.into(), has_failures: hold == HOLDS[0] } for hold in HOLDS;
+    GateHold { hold, text: EVIDENCE.into(), has_failures: hold == HOLDS[0], lacks_requests: false, member: None } for hold in HOLDS;
     Preflight { finding, diagnosis: diagnosis(finding) } for finding in FINDINGS;
     CheckInconclusive { text: EVIDENCE.into() };
     GateUnconfigured {};
@@ -227,11 +227,30 @@ fn every_message_is_short_and_every_hold_has_a_step_forward() {
         assert!(message.len() <= MAX_CHARS, "{} characters: {message}", message.len());
         assert!(message.split(". ").count() <= 2, "more than two sentences: {message}");
         assert!(!message.contains("kubectl") && !message.contains('{'), "command or query: {message}");
-        let steps = steps::next_steps(&waiting, target);
+        let steps = steps::next_steps(&waiting, target, None);
         assert!(waiting.reason().kind().is_some(), "not in the table of waiting reasons: {}", waiting.reason());
         let needs_step = waiting.is_hold() || waiting.reason().needs_user();
         assert!(!needs_step || !steps.is_empty(), "no next step: {message}");
         assert!(steps.iter().all(|step| !step.to_string().contains("clusterrollout abort")), "{steps:?}");
         assert!(steps.len().max(waiting.details().len()) <= WaitingOnStatus::MAX_LISTED, "{message}");
     }
+}
+
+#[test]
+fn long_evidence_displaces_neither_the_exposure_nor_the_first_step() {
+    let rollout = RolloutName::from(ROLLOUT);
+    let waiting = WaitingOn::GateHold {
+        hold: GateHold::UnchangedFailing,
+        text: EVIDENCE.repeat(5),
+        has_failures: false,
+        lacks_requests: false,
+        member: None,
+    };
+    let exposure = "Exposed: all pods on 20 of 200 clusters.";
+    let mut status = WaitingOnStatus::new(waiting.reason(), format!("{} {exposure}", waiting.message(&rollout)));
+    status.next_steps = vec![waiting.next_steps(&rollout).remove(1); 4];
+    let start = format!("{} {}", status.message, status.next_steps[0]);
+    let line = waiting.join_steps(status, &rollout);
+    assert!(line.starts_with(&start), "{line}");
+    assert!(line.len() + explain_hint(&rollout).len() <= format::MAX_MESSAGE_CHARS, "{line}");
 }

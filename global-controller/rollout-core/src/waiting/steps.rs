@@ -3,7 +3,7 @@
 use crds::ActionKind::{Abort, Resume, Retry};
 use crds::{ActionKind, NextStep, ReportOutcome, Revision, Verdict};
 
-use super::WaitingOn;
+use super::{Impact, WaitingOn};
 use crate::analysis::assess::hold::GateHold;
 use crate::analysis::assess::preflight::PreflightFinding;
 use crate::analysis::describe::delays::Delay;
@@ -17,7 +17,6 @@ use crate::planning::policy::PolicyBlock;
 use crate::progress::reports::MemberProblem;
 
 const SHOW_LABELS: &str = "kubectl get memberclusters --show-labels";
-const CORDON: &str = "kubectl clusterrollout cordon CLUSTER";
 const WITHOUT_REQUESTS: &str =
     "If it never serves requests, set spec.analysis.timerOnly: true, or add a query or a Job to spec.analysis.metrics";
 
@@ -38,9 +37,24 @@ impl<'a> CommandTarget<'a> {
     }
 }
 
-/// Returns the next steps, the most likely remedy first. If that is an action, the dashboard makes it the button of the hold.
-pub(super) fn next_steps(waiting: &WaitingOn, target: CommandTarget<'_>) -> Vec<NextStep> {
-    Steps { target, list: Vec::new() }.for_reason(waiting).list
+/// Returns the next steps: the rollback while the revision may be hurting users, and then the most likely remedy. If the first
+/// is an action, the dashboard makes it the button of the hold.
+pub(super) fn next_steps(waiting: &WaitingOn, target: CommandTarget<'_>, impact: Option<&Impact>) -> Vec<NextStep> {
+    let mut steps = Steps { target, list: Vec::new() };
+    if let Some(impact) = impact.filter(|impact| impact.users.may_be_harmful()) {
+        let purpose = if impact.is_installation {
+            "To roll back, which deletes what this first revision created"
+        } else {
+            "The safe choice is to roll back all updated clusters. To do so"
+        };
+        steps = steps.run_action(purpose, Abort);
+    }
+    steps.for_reason(waiting).list
+}
+
+/// Returns the suffix of an alert or a notification, which points to the steps and details that it has no room for.
+pub(crate) fn explain_hint(rollout: &RolloutName) -> String {
+    format!(". For details, run: kubectl clusterrollout explain {rollout}")
 }
 
 struct Steps<'a> {
@@ -92,6 +106,12 @@ impl Steps<'_> {
     /// Adds a command for the first of the members, whose name replaces `CLUSTER`.
     fn member_action(self, purpose: &str, command: &str, member: Option<&MemberName>) -> Self {
         self.command(purpose, &command.replace("CLUSTER", member.map_or("CLUSTER", MemberName::as_str)))
+    }
+
+    /// Suggests a cordon, and says how far that reaches.
+    fn cordon(self, purpose: &str, member: Option<&MemberName>) -> Self {
+        let purpose = format!("A cordon stops the rollouts of every service on the cluster. {purpose}");
+        self.member_action(&purpose, "kubectl clusterrollout cordon CLUSTER", member)
     }
 
     /// Has no wildcard arm, so that the compiler asks for the steps of a new reason.
@@ -170,7 +190,7 @@ impl Steps<'_> {
                 .show_changes(members.first.first())
                 .rollout_action("To measure it again", "kubectl clusterrollout retry NAME --catch-up --reason REASON"),
             WaitingOn::CatchUpAnalysis { members, verdict: Some(_), .. } => self
-                .advise("Look for the cause on the cluster. The wait ends when the cluster passes or is cordoned, or with a new revision")
+                .advise("Look for the cause on the cluster, such as pods that hang. The wait ends when the cluster passes, with a new revision, or with a cordon, which stops the rollouts of every service on the cluster")
                 .show_changes(members.first.first()),
             WaitingOn::StageFailed { member, .. } => self
                 .advise("Check the labels of the further clusters")
@@ -202,10 +222,10 @@ impl Steps<'_> {
                 self.advise("Change the spec").run_action("To accept the risk instead", Resume)
             }
             WaitingOn::ProgressDeadlineExceeded { members, .. } if members.all_report(ReportOutcome::HookFailed) => {
-                self.advise("Change the payload").run_action("To run the hooks again", Retry)
+                self.advise("To continue, change the payload").run_action("To run the hooks again", Retry)
             }
             WaitingOn::ProgressDeadlineExceeded { .. } | WaitingOn::MemberFailed { .. } => {
-                self.advise("Fix the workload or the spec").run_action("To roll back", Abort)
+                self.advise("To continue, fix the workload or the spec")
             }
             WaitingOn::WorkloadMissing { .. } => self.advise(
                 "Correct the names in spec.workload, create the workload, deselect the affected clusters, or set ifMissing: Skip",
@@ -220,7 +240,7 @@ impl Steps<'_> {
             }
             WaitingOn::Drifted { members, .. } => self.for_drift(&members.first),
             WaitingOn::ManualUndo { .. } => {
-                self.run_action("To roll back all clusters", Abort).run_action("To apply the revision again", Resume)
+                self.run_action("To apply the revision again", Resume)
             }
             WaitingOn::MemberUnhealthy { .. } => self.advise("Check the workload's pods and Events there"),
             WaitingOn::UpdateBlocked { .. } => self.advise("To continue, resolve the reported cause"),
@@ -232,7 +252,7 @@ impl Steps<'_> {
             }
             WaitingOn::ClusterMismatch { text, .. } => self.advise(text),
             WaitingOn::AgentTooOld { .. } => self.advise("Upgrade the agent to continue the run"),
-            WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => self.run_action("To retry", Retry).run_action("To roll back", Abort),
+            WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => self.run_action("If the revision is not the cause", Retry),
             WaitingOn::Gate { verdict: Some(Verdict::Inconclusive), .. } => self.advise("If this persists, check the metric and its source"),
             WaitingOn::Gate { verdict: Some(Verdict::NoData), .. } => self
                 .advise("Check that the pods do not hang, that the workload receives traffic and that the query matches its labels")
@@ -246,9 +266,8 @@ impl Steps<'_> {
                 .advise("No action is needed. A second failure on the cluster rejects the revision")
                 .advise("The Event MemberRetryPlanned has the evidence of the first failure"),
             WaitingOn::GateHold { has_failures: true, .. } => self
-                .advise("Look for the failed requests in the logs of the pods. Measuring continues, and more errors fail the run")
-                .run_action("To roll back now", Abort),
-            WaitingOn::GateHold { hold, .. } => self.for_gate_hold(*hold).run_action("To roll back", Abort),
+                .advise("Look for the failed requests in the logs of the pods. Measuring continues, and more errors fail the run"),
+            WaitingOn::GateHold { hold, member, .. } => self.for_gate_hold(*hold, member.as_ref()),
             WaitingOn::GateUnconfigured => self.advise("Add a source").advise(
                 "For a plain timer, set spec.analysis.timerOnly: true, or gates.whenUnconfigured: TimerOnly in the controller configuration",
             ),
@@ -283,14 +302,16 @@ impl Steps<'_> {
             "Look for the cause on the cluster. The run continues by itself once the cluster meets the minimum",
         );
         if delay.is_baseline_failing {
+            // A cluster that is retried has met the minimum before its first update.
+            if !delay.is_retry {
+                self = self.advise("If this rate is normal for the service, lower spec.analysis.successRate.minimum");
+            }
             self = self.run_action("If this revision is the fix", Resume);
         } else if delay.is_retry {
             // A cordon leaves the second update in place, and the run waits for it as long as it serves requests.
-            return self
-                .member_action("To continue without the cluster, move its traffic away. Afterward", CORDON, member)
-                .run_action("To roll back", Abort);
+            return self.cordon("To continue without the cluster anyway, move its traffic away. Afterward", member);
         }
-        self.member_action("To continue without the cluster", CORDON, member)
+        self.cordon("To continue without the cluster anyway", member)
     }
 
     fn for_drift(mut self, members: &[MemberProblem]) -> Self {
@@ -308,12 +329,12 @@ impl Steps<'_> {
             .advise("To keep the change instead, release it through this rollout")
     }
 
-    fn for_gate_hold(mut self, hold: GateHold) -> Self {
+    fn for_gate_hold(mut self, hold: GateHold, member: Option<&MemberName>) -> Self {
         let HoldText { advice, way_out, .. } = explain_hold(hold);
-        self.list.extend(advice.map(|advice| next_step(advice, None)));
+        self = self.advise(advice);
         match way_out {
             WayOut::Resume(condition) => self.run_action(condition, Resume),
-            WayOut::Cordon => self.command("To continue without the cluster", CORDON),
+            WayOut::Cordon => self.cordon("To continue without the cluster anyway", member),
         }
     }
 

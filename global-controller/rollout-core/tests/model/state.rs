@@ -306,6 +306,7 @@ fn normalize(state: &mut RolloutState) {
     let alerts = &mut state.header.alerts.0;
     alerts.retain(|raised| raised.until.is_none());
     for raised in alerts.iter_mut() {
+        raised.text = None;
         raised.since = NOW;
     }
     alerts.sort_by(|item, other| item.key.cmp(&other.key));

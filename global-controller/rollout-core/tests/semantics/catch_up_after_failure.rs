@@ -146,7 +146,7 @@ fn rule_32_and_35_manual_mode_names_the_member_that_holds_the_catch_up() {
     sim.settle();
     sim.add_member("m06", "prod");
     let lines = sim.run_to_completion();
-    let held = "Warning ProgressDeadlineExceeded: Progress deadline (30s) exceeded on cluster m05: Progressing.";
+    let held = "Warning ProgressDeadlineExceeded: Users may be affected. Progress deadline (30s) exceeded on cluster m05: Progressing.";
     assert!(lines.iter().any(|line| line.starts_with(held)), "{lines:#?}");
     let degraded = sim.summary().conditions.remove(4);
     assert!(degraded.message.contains("cluster m05: Progressing."), "{}", degraded.message);

@@ -369,8 +369,7 @@ fn rule_22_and_32_contended_member_holds_the_run_until_retry_in_manual_mode() {
     sim.decide();
     assert_eq!((sim.phase(), sim.reason()), (Phase::Holding, "ProgressDeadlineExceeded"));
     assert!(
-        sim.message()
-            .starts_with("Another field manager keeps changing the workload on cluster m1: Contended: argocd."),
+        sim.message().contains("Another field manager keeps changing the workload on cluster m1: Contended: argocd."),
         "{}",
         sim.message()
     );

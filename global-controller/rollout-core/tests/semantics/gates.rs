@@ -13,7 +13,7 @@ fn rule_27_unconfigured_gate_holds_at_the_end_of_a_pause() {
     sim.advance(60);
     let [held] = sim.decide().try_into().unwrap();
     assert!(
-        held.starts_with("Warning SourceMissing: Cannot evaluate the gate after the pause: no metric source"),
+        held.starts_with("Warning SourceMissing: It is unknown whether users are affected. Cannot evaluate the gate"),
         "{held}"
     );
     assert_eq!((sim.decide(), sim.wake_at), (vec![], None), "the event is emitted once, and the hold has no timeout");

@@ -49,6 +49,7 @@ mod from_member;
 mod gates;
 mod handover;
 mod history;
+mod hold_messages;
 mod hooks;
 mod hub;
 mod late_data;

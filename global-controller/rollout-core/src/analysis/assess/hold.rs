@@ -1,6 +1,6 @@
 //! Evidence that stops a run without rejecting it, because the revision may not be the cause (rules 82, 83 and 92).
 
-use crds::Reason;
+use crds::{Reason, Verdict};
 
 use super::assessment::{Assessment, Stage};
 use super::failure::{Failure, find_alerts, find_outside_pause};
@@ -46,6 +46,11 @@ impl GateHold {
         }
     }
 
+    /// Returns the verdict that the status shows for the gate.
+    pub(crate) fn verdict(self) -> Verdict {
+        if self == Self::NoData { Verdict::NoData } else { Verdict::Inconclusive }
+    }
+
     /// Returns what `resume` accepts, or `None` if only new evidence ends the hold.
     pub(crate) fn waiver(self) -> Option<Waiver> {
         match self {
@@ -84,6 +89,26 @@ pub(crate) enum HoldEvidence<'a> {
 }
 
 impl Hold<'_> {
+    /// Returns the member that shows the evidence, if it is a single one.
+    pub fn member(&self) -> Option<&MemberName> {
+        match &self.evidence {
+            HoldEvidence::Series { series, .. } => series.key.member.as_ref(),
+            HoldEvidence::NoPods { member, .. } => Some(member),
+            HoldEvidence::Failure(_) | HoldEvidence::Spreading(_) => None,
+        }
+    }
+
+    /// Returns whether the evidence is that requests are missing, as in a hang or an outage of the monitoring.
+    pub fn lacks_requests(&self) -> bool {
+        let sample = match &self.evidence {
+            HoldEvidence::Series { series, .. } => series.latest,
+            HoldEvidence::Spreading(spreading) => spreading.worst.as_ref().map(|(_, sample)| *sample),
+            HoldEvidence::NoPods { .. } => return true,
+            HoldEvidence::Failure(_) => None,
+        };
+        sample.is_some_and(|sample| sample.history.finding.lacks_requests())
+    }
+
     /// Returns whether requests fail beyond the error budget where the hold was found, so that `resume` is bad advice.
     pub fn has_failures(&self) -> bool {
         matches!(self.evidence, HoldEvidence::Series { failures: Some(_), .. })

@@ -12,8 +12,8 @@ use crate::gate::Requests;
 pub(crate) struct HoldText {
     /// Precedes the evidence.
     pub headline: &'static str,
-    /// What to check first.
-    pub advice: Option<&'static str>,
+    /// What to check before the way out.
+    pub advice: &'static str,
     pub way_out: WayOut,
 }
 
@@ -29,36 +29,34 @@ pub(crate) fn explain_hold(hold: GateHold) -> HoldText {
     match hold {
         GateHold::UnchangedFailing => HoldText {
             headline: "The revision may have broken the old version",
-            advice: Some(
-                "Look for a change that the revision made to something shared, such as a schema. The run continues by itself if the clusters recover",
-            ),
+            advice: "Look for a change that the revision made to something shared, such as a schema, which a rollback does not undo. The run continues by itself if the clusters recover",
             way_out: WayOut::Resume("If they need the revision, or the cause is elsewhere"),
         },
         GateHold::NoData => HoldText {
             headline: "The request metrics have stopped",
-            advice: Some(
-                "Check whether the pods hang, and whether their metrics reach Prometheus. The run continues by itself when the metrics return",
-            ),
+            advice: "Check whether the pods hang, and whether their metrics reach Prometheus. The run continues by itself when the metrics return",
             way_out: WayOut::Cordon,
         },
         GateHold::TrafficDropped => HoldText {
             headline: "Traffic dropped after the update",
-            advice: Some("Check whether the requests hang"),
-            way_out: WayOut::Resume("If the drop is expected"),
+            advice: "Send a request to the updated pods to see whether they hang",
+            way_out: WayOut::Resume("Only if they answer, and you know why the traffic has dropped"),
         },
         GateHold::PodCanaryNoTraffic => HoldText {
-            headline: "Too few requests reach the canary pods",
-            advice: None,
-            way_out: WayOut::Resume("If that is expected, as with long-lived connections"),
+            headline: "The canary pods have answered too few requests",
+            advice: "Send a request to the canary pods to see whether they hang",
+            way_out: WayOut::Resume(
+                "Only if they answer, and low traffic or long-lived connections explain the numbers",
+            ),
         },
         GateHold::SlowerThanBaseline => HoldText {
             headline: "Slower than before the update",
-            advice: None,
+            advice: "Look for a slow dependency. The run continues by itself when the cluster recovers",
             way_out: WayOut::Resume("If the revision is not the cause"),
         },
         GateHold::EarlierStageFailing => HoldText {
             headline: "Failing only in an earlier stage",
-            advice: None,
+            advice: "Look for the cause in that stage. If its requests are missing, check whether the pods hang",
             way_out: WayOut::Resume("If the revision is not the cause"),
         },
     }
