@@ -202,6 +202,10 @@ impl<'a> RunFocus<'a> {
                 Some(degraded) if self.next_steps().is_empty() => Advice::new(degraded, &[]),
                 _ => self.advise_on_hold().about(self.title()),
             },
+            // A pause does not protect the users of the clusters that are already updated.
+            DisplayState::Paused | DisplayState::AtRisk if self.first_button() == Some(Button::Abort) => {
+                self.advise_on_hold()
+            }
             DisplayState::AtRisk => {
                 self.advise_on_risk().about(&self.outlook.and_then(describe_risk).unwrap_or_default())
             }
@@ -231,10 +235,15 @@ impl<'a> RunFocus<'a> {
         }
     }
 
-    /// The first next step is the most likely remedy. It becomes the button if it is an action, and otherwise a sentence.
+    fn first_button(&self) -> Option<Button> {
+        find_button(self.next_steps().first()?.command.as_deref()?)
+    }
+
+    /// The first next step is the safe choice, or else the most likely remedy. It becomes the button if it is an action,
+    /// and otherwise a sentence.
     fn advise_on_hold(&self) -> Advice {
         let Some(step) = self.next_steps().first() else { return Advice::new(self.message(), &[]) };
-        match step.command.as_deref().and_then(find_button) {
+        match self.first_button() {
             Some(button) => Advice::new(self.message(), &[button]),
             None => Advice::new(&format!("{} {step}", self.message()), &[]),
         }
@@ -343,6 +352,7 @@ fn is_routine(waiting: &WaitingOnStatus) -> bool {
 fn find_button(command: &str) -> Option<Button> {
     let words: Vec<&str> = command.split(' ').collect();
     match words.as_slice() {
+        ["kubectl", "clusterrollout", "abort", ..] => Some(Button::Abort),
         ["kubectl", "clusterrollout", "approve", ..] => Some(Button::Approve),
         ["kubectl", "clusterrollout", "resume", ..] => Some(Button::Resume),
         ["kubectl", "clusterrollout", "retry", flags @ ..] if !flags.contains(&"--catch-up") => Some(Button::Retry),

@@ -209,6 +209,18 @@ fn first_next_step_of_a_hold_is_its_button_or_its_second_sentence() {
 }
 
 #[test]
+fn abort_is_the_button_while_users_may_be_affected() {
+    let step =
+        |verb| json!({"description": "Run", "command": format!("kubectl clusterrollout {verb} r --reason REASON")});
+    let message = "Users may be affected.";
+    for (phase, reason) in [("Holding", "PodCanaryNoTraffic"), ("Paused", "Paused")] {
+        let waiting = json!({"reason": reason, "message": message, "nextSteps": [step("abort"), step("resume")]});
+        let advice = &latest_run(&view_with_status(&json!({"phase": phase, "waitingOn": waiting})))["advice"];
+        assert_eq!(json!([advice["sentence"], advice["buttons"]]), json!([[message], ["Abort"]]), "{reason}");
+    }
+}
+
+#[test]
 fn success_names_what_the_gate_skipped() {
     let run = latest_run(&view_with_status(&json!({"phase": "Succeeded", "run": 1, "unmeasured": ["alerts"]})));
     assert_eq!(run["advice"]["sentence"], json!(["Not measured: alerts."]));
