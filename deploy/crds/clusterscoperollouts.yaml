@@ -3153,11 +3153,11 @@ spec:
                           type: array
                           x-kubernetes-list-type: atomic
                         message:
-                          description: What happened and where, in one or two sentences.
+                          description: What happened and where. A hold of the gate also says whether users may be affected, and what is exposed.
                           maxLength: 1024
                           type: string
                         nextSteps:
-                          description: What a user can do to end the wait, the most likely remedy first. Every hold has at least one.
+                          description: What a user can do to end the wait, the safe choice or the most likely remedy first. Every hold has at least one.
                           items:
                             description: Something that a user can do to end a wait.
                             properties:
@@ -3368,11 +3368,11 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   message:
-                    description: What happened and where, in one or two sentences.
+                    description: What happened and where. A hold of the gate also says whether users may be affected, and what is exposed.
                     maxLength: 1024
                     type: string
                   nextSteps:
-                    description: What a user can do to end the wait, the most likely remedy first. Every hold has at least one.
+                    description: What a user can do to end the wait, the safe choice or the most likely remedy first. Every hold has at least one.
                     items:
                       description: Something that a user can do to end a wait.
                       properties:

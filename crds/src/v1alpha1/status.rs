@@ -508,13 +508,13 @@ pub struct WaitingOn {
     /// A machine-readable reason in CamelCase, for example Pause, MemberHealth, TargetMissing or NoPayload.
     #[schemars(with = "String", length(max = 64))]
     pub reason: Reason,
-    /// What happened and where, in one or two sentences.
+    /// What happened and where. A hold of the gate also says whether users may be affected, and what is exposed.
     #[schemars(length(max = 1024))]
     pub message: String,
     /// The time at which the wait ends automatically, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// What a user can do to end the wait, the most likely remedy first. Every hold has at least one.
+    /// What a user can do to end the wait, the safe choice or the most likely remedy first. Every hold has at least one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "atomic"))]
     pub next_steps: Vec<NextStep>,

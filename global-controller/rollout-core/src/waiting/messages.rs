@@ -2,6 +2,7 @@
 //!
 //! A message states what happened, then where, then the evidence. It has one or two sentences, and no advice or
 //! query. Times are absolute, so that the status does not change every second.
+//! [`super::impact`] adds what a hold means for users.
 
 use std::collections::BTreeMap;
 
