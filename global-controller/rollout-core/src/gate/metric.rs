@@ -6,7 +6,9 @@ use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, OnNoData, QueryLang
 use serde::{Deserialize, Serialize};
 
 use super::baseline::{BASELINE_SECONDS, Discovery};
-use super::queries::conventions::{BuiltInQueries, Instrumentation, MEAN_SECONDS, cluster_data_end, quantile_of_means, slowdown_of};
+use super::queries::conventions::{
+    BuiltInQueries, Instrumentation, MEAN_SECONDS, cluster_data_end, quantile_of_means, slowdown_of,
+};
 use super::queries::discovery::SearchQuery;
 use super::queries::template::{QueryTarget, Template};
 use super::rule::Rule;

@@ -197,7 +197,11 @@ impl TrafficTest {
         let has_collapsed = answered < least_share * expected || has_lost_some || is_short;
         if !has_collapsed || (self.has_served && !is_refusing && strictness < Strictness::Updated) {
             // Client errors that replace the answers little by little must not become the usual ones.
-            let share = if are_replacing || strictness == Strictness::Updating { 0.0 } else { (new_seconds / FOLLOW_SECONDS).min(0.5) };
+            let share = if are_replacing || strictness == Strictness::Updating {
+                0.0
+            } else {
+                (new_seconds / FOLLOW_SECONDS).min(0.5)
+            };
             self.usual_rate += (answered / pod_share / window.seconds - self.usual_rate) * share;
             let client_error_rate = window.client_errors / pod_share / window.seconds;
             self.usual_client_error_rate += (client_error_rate - self.usual_client_error_rate) * share;

@@ -50,7 +50,8 @@ fn rule_82_hang_of_half_of_the_requests_or_more_is_rolled_back_without_a_quarant
     for answered in [0.0, 0.3, 0.5] {
         let mut sim = rollout(WAVES, |_| usual());
         let has_held = |sim: &Simulation| sim.status.phase == Some(Phase::Holding);
-        let seconds = sim.serve_until(900, |sim| has_ended(sim) || has_held(sim), release(usual(), usual().times(answered)));
+        let seconds =
+            sim.serve_until(900, |sim| has_ended(sim) || has_held(sim), release(usual(), usual().times(answered)));
         sim.assert_fleet("RetryRequired", UNCHANGED);
         assert_eq!(seconds, 180);
         assert_says(&sim, "successful requests per second, baseline 10");
@@ -60,7 +61,11 @@ fn rule_82_hang_of_half_of_the_requests_or_more_is_rolled_back_without_a_quarant
 #[test]
 fn rule_82_deadlock_is_rolled_back_although_probes_go_on() {
     let mut sim = rollout(WAVES, |_| usual());
-    sim.serve_until(1200, has_ended, |pods| if pods.tag == "v2" && pods.age >= 330 { usual().times(0.1) } else { usual() });
+    sim.serve_until(
+        1200,
+        has_ended,
+        |pods| if pods.tag == "v2" && pods.age >= 330 { usual().times(0.1) } else { usual() },
+    );
     sim.assert_fleet("RetryRequired", UNCHANGED);
 }
 

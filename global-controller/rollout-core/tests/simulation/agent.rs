@@ -395,7 +395,9 @@ impl Agent {
             Intent::Apply if self.has_reverted(spec) => ReportOutcome::Reverted,
             Intent::Apply if self.is_undone => ReportOutcome::Undone,
             Intent::Apply if !(started || in_sync || expected) => ReportOutcome::PreviousChanged,
-            Intent::Apply if self.never_healthy || self.rolling.is_some() || self.starts_rolling(spec) => ReportOutcome::Progressing,
+            Intent::Apply if self.never_healthy || self.rolling.is_some() || self.starts_rolling(spec) => {
+                ReportOutcome::Progressing
+            }
             Intent::Apply | Intent::Rollback if is_bad(&desired) => ReportOutcome::Progressing,
             Intent::Apply | Intent::Rollback => ReportOutcome::Healthy,
         }

@@ -198,7 +198,8 @@ impl Service {
         let value = if query.starts_with("quantile_over_time(0.1,") {
             let past = (at - self.started_at).as_secs() - 3 * window;
             let offsets = (at.as_secs() % 60..number_after(query, ")[")?.min(past + 1)).step_by(60);
-            let falls = offsets.map(|offset| read(window, offset).requests / read(window, offset + 2 * window).requests);
+            let falls =
+                offsets.map(|offset| read(window, offset).requests / read(window, offset + 2 * window).requests);
             quantile(0.1, falls.filter(|factor| factor.is_finite()).collect())
         } else if query.starts_with("max(sum by") {
             self.worst_pods.get(member).copied()

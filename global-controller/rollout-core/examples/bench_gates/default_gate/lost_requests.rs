@@ -97,7 +97,13 @@ five minutes, unless stated otherwise. The time of the first rollback counts fro
     for (when, course) in COURSES {
         let title = format!("50% are not counted on all clusters, {when}");
         section.add(title.clone(), &format!("lost/{title}"), BAD_RELEASES, move |random| {
-            run_fault(&Rollout::readme(), Symptom::Lost(0.5, Recorded::NotAtAll), Reach::SharedDependency, course, random)
+            run_fault(
+                &Rollout::readme(),
+                Symptom::Lost(0.5, Recorded::NotAtAll),
+                Reach::SharedDependency,
+                course,
+                random,
+            )
         });
     }
     for (text, symptom) in [("All are not counted", Symptom::HANG), ("All are 500", Symptom::Errors(1.0))] {

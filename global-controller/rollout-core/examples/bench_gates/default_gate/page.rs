@@ -77,7 +77,9 @@ impl Column {
         let percent = |matching: usize| format!("{:.1}%", 100.0 * matching as f64 / count);
         let share = |matches: fn(&Outcome) -> bool| percent(outcomes.iter().filter(|one| matches(one)).count());
         let mean = |value: fn(&Outcome) -> f64| outcomes.iter().map(|one| value(one)).sum::<f64>() / count;
-        let minutes = |seconds: Option<i64>| seconds.map_or("-".to_owned(), |seconds| format!("{:.1} min", seconds as f64 / 60.0));
+        let minutes = |seconds: Option<i64>| {
+            seconds.map_or("-".to_owned(), |seconds| format!("{:.1} min", seconds as f64 / 60.0))
+        };
         let median_minutes = |seconds: fn(&Outcome) -> Option<i64>| {
             let mut all: Vec<i64> = outcomes.iter().filter_map(|one| seconds(one)).collect();
             all.sort_unstable();

@@ -37,7 +37,14 @@ static BURSTY: LazyLock<Vec<Row>> = LazyLock::new(|| background::bursty(&mut Ran
 static SPIKY: LazyLock<Vec<Row>> = LazyLock::new(|| background::spiky(&mut Random(1)));
 
 pub fn list_sections<'a>() -> Vec<Section<'a>> {
-    vec![list_good_releases(), list_outages(), list_warm_ups(), list_lookalikes(), list_lost_requests(), list_bad_releases()]
+    vec![
+        list_good_releases(),
+        list_outages(),
+        list_warm_ups(),
+        list_lookalikes(),
+        list_lost_requests(),
+        list_bad_releases(),
+    ]
 }
 
 /// Adds good releases on fleets of each size, whose clusters replay separate parts of a series.

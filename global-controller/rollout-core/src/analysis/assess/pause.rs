@@ -4,7 +4,7 @@ use crds::{OnNoData, Verdict};
 
 use super::alerts::{AlertDoubt, find_alert_doubt, has_alert_evidence};
 use super::assessment::{Assessment, Stage};
-use super::failure::{Failure, find_alerts, find_unjudged, find_outside_pause};
+use super::failure::{Failure, find_alerts, find_outside_pause, find_unjudged};
 use super::findings::{finding_of, pause_result_of};
 use super::sort::has_had_time_to_appear;
 use super::summary::{PassSummary, summarize_pass};

@@ -95,9 +95,7 @@ fn find_in_stage<'a>(gate: &Assessment<'a>, stage: &Stage<'a>) -> Option<Rollbac
                 updated: findings.updated.len() + findings.rolled_back,
             }));
         }
-        (Action::Reject, Some(series)) if series.has_failed_by_silence() => {
-            Rejection::LostTraffic(Failure::of(series))
-        }
+        (Action::Reject, Some(series)) if series.has_failed_by_silence() => Rejection::LostTraffic(Failure::of(series)),
         (Action::Reject, quoted) => Rejection::Failed(Failure::of(quoted?)),
         (Action::HoldForUnchanged | Action::HoldForUpdated | Action::Advance | Action::KeepMeasuring, _) => {
             return None;

@@ -4,7 +4,7 @@ use crds::{RollbackMode, Verdict};
 
 use super::alerts::{AlertDoubt, find_alert_doubt, has_alert_evidence};
 use super::assessment::{Assessment, Stage};
-use super::failure::{Failure, find_alerts, find_unjudged, find_outside_pause};
+use super::failure::{Failure, find_alerts, find_outside_pause, find_unjudged};
 use super::hold::{Hold, find_table_hold};
 use crate::analysis::series::state::Series;
 use crate::gate::QueryEvidence;

@@ -7,12 +7,12 @@ use crate::analysis::measure::check::MAX_CHECK_DETAIL_CHARS;
 use crate::analysis::measure::excuses::Excuse;
 use crate::analysis::measure::reading::{
     BadValue, CheckReading, ComparedValues, ComparedWith, DurationReading, ErrorReading, QuietReading, RateReading,
-    Reading, Shortfall, Unusable, ValuesReading,
+    Reading, Shortfall, Silence, Unusable, ValuesReading,
 };
 use crate::common::{TimeDelta, format};
-use crate::gate::baseline::{DurationMeasurement};
-use crate::gate::traffic::{Responses};
+use crate::gate::baseline::DurationMeasurement;
 use crate::gate::shortfall::OtherCause;
+use crate::gate::traffic::Responses;
 use crate::gate::{RateLimits, Requests};
 
 /// The maximum length of the part of the evidence that can quote an untrusted response, in characters.
@@ -110,7 +110,13 @@ fn describe_rate(rate: &RateReading) -> String {
             format!("{summary}; the canary is quiet, so only gross faults were checked")
         }
     };
-    if rate.window.total > 0.0 { text + &describe_baseline(rate) } else { text }
+    match rate.silence {
+        Some(Silence { expected, seconds, .. }) => {
+            format!("{text}; about {} requests were expected in {}", expected.round(), format::duration(seconds))
+        }
+        None if rate.window.total > 0.0 => text + &describe_baseline(rate),
+        None => text,
+    }
 }
 
 fn describe_errors(rate: &RateReading) -> String {
@@ -171,7 +177,9 @@ fn describe_shortfall(shortfall: &Shortfall) -> String {
         parts.push(format!("{} of {} requests got {kind}", format_rate(client_errors / total), total.round()));
     }
     parts.push(format!("{} successful requests per second, baseline {}", rate(successful / seconds), rate(usual_rate)));
-    parts.extend(whole.map(|all| format!("all pods together answer {}, baseline {}", rate(all.rate), rate(all.usual_rate))));
+    parts.extend(
+        whole.map(|all| format!("all pods together answer {}, baseline {}", rate(all.rate), rate(all.usual_rate))),
+    );
     parts.extend(other_cause.map(|cause| {
         match cause {
             OtherCause::Moved => "other clusters have gained about as many",

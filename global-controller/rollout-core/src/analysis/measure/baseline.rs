@@ -9,8 +9,8 @@ use crate::analysis::probe::names::{QueryName, Results, Span};
 use crate::analysis::probe::preflight_check::{BaselineProbe, DataAge, ProbeKind, RECENT_SECONDS, RateProbe};
 use crate::common::{TimeDelta, Timestamp};
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, DurationMeasurement};
-use crate::gate::traffic::{SCANNED_PER_ERROR, SIGNIFICANT_REQUESTS};
 use crate::gate::success_rate::OUTAGE_FAILURE_RATE;
+use crate::gate::traffic::{SCANNED_PER_ERROR, SIGNIFICANT_REQUESTS};
 use crate::gate::usual_shares::UsualShares;
 use crate::gate::{Baseline, Instrumentation, Metric, Requests, wilson};
 

@@ -63,7 +63,8 @@ fn read_errors(
 ) -> ErrorReading {
     let Measurement { context, at, .. } = *measurement;
     let budget = 1.0 - limits.minimum.ratio();
-    if let Some(excuse) = excuse_errors(window, measurement.count_requests(Span::OldPods).ok(), budget, &context, history)
+    if let Some(excuse) =
+        excuse_errors(window, measurement.count_requests(Span::OldPods).ok(), budget, &context, history)
     {
         // The first errors of an outage may have been counted before the old pods showed it.
         history.rate = RateTest::default();
@@ -88,7 +89,8 @@ fn read_errors(
         Verdict::NoData => ErrorReading::NoRequests { earlier: history.rate.find_failures() },
         Verdict::Fail => {
             // If the new pods have been scraped just once, the later half of the window may have too few requests.
-            let recent = measurement.count_requests(Span::Recent).ok().filter(|recent| recent.total >= window.total / 4.0);
+            let recent =
+                measurement.count_requests(Span::Recent).ok().filter(|recent| recent.total >= window.total / 4.0);
             let excuse = excuse_failed_test(window, recent.unwrap_or(window), measurement, history);
             ErrorReading::Failing { requests, excuse }
         }

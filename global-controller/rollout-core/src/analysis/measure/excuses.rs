@@ -34,7 +34,7 @@ use crate::analysis::probe::request::SeriesContext;
 use crate::analysis::series::state::PodScope;
 use crate::common::TimeDelta;
 use crate::gate::baseline::{DurationMeasurement, Slowness};
-use crate::gate::traffic::{ObservedPods};
+use crate::gate::traffic::ObservedPods;
 use crate::gate::{Requests, SeriesHistory, wilson};
 
 /// How many times the error rate of the old pods, or of the baseline, a series may have from the same cause. Pods are
@@ -108,7 +108,8 @@ pub(crate) fn excuse_errors(
 /// Returns the requests of a series' pods before their canary, if they clearly missed the minimum.
 fn find_earlier_errors(context: &SeriesContext, budget: f64) -> Option<Requests> {
     // The canary of a Deployment has no past of its own.
-    if (context.scope == PodScope::Updated && !context.is_updating()) || matches!(context.pods, ObservedPods::Canary(_)) {
+    if (context.scope == PodScope::Updated && !context.is_updating()) || matches!(context.pods, ObservedPods::Canary(_))
+    {
         return None;
     }
     let baseline = context.baseline.map(|baseline| baseline.requests);

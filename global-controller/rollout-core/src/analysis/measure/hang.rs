@@ -30,7 +30,9 @@ pub(super) fn find_hang(
 ) -> Hang {
     let context = measurement.context;
     let hang = match (context.scope, context.pods) {
-        (PodScope::Canary, ObservedPods::Canary(share)) => judge_canary(measurement, baseline, window, share, &mut history.traffic),
+        (PodScope::Canary, ObservedPods::Canary(share)) => {
+            judge_canary(measurement, baseline, window, share, &mut history.traffic)
+        }
         // The pod of a StatefulSet may have handed its role to another.
         (PodScope::Canary, _) => Hang::Unproven,
         (PodScope::Updated | PodScope::Mixed, _) => judge_workload(measurement, baseline, window, &mut history.traffic),
@@ -102,5 +104,8 @@ pub(super) fn read_whole_workload(measurement: &Measurement<'_>) -> Option<Whole
     let baseline = context.baseline.filter(|_| matches!(context.pods, ObservedPods::Canary(_)))?;
     let requests = measurement.count_requests(Span::AllPods).ok()?;
     let seconds = TimeDelta::from_secs(context.all_pods_seconds.max(1)).as_secs_f64();
-    Some(WholeWorkload { rate: requests.total / seconds, usual_rate: baseline.successful_rate + baseline.client_error_rate })
+    Some(WholeWorkload {
+        rate: requests.total / seconds,
+        usual_rate: baseline.successful_rate + baseline.client_error_rate,
+    })
 }

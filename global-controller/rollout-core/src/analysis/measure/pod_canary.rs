@@ -12,7 +12,7 @@ use crate::analysis::series::quiet::{MIN_TIMED_REQUESTS, QUIET_REQUESTS};
 use crate::analysis::series::state::PodScope;
 use crate::common::TimeDelta;
 use crate::gate::baseline::{BaselinePeriod, DurationMeasurement};
-use crate::gate::traffic::{ObservedPods};
+use crate::gate::traffic::ObservedPods;
 use crate::gate::{Metric, RateLimits, Requests, SeriesHistory};
 
 /// How long a quiet canary may have nothing but errors. At one request per minute to eleven pods, five errors would take an

@@ -4,9 +4,9 @@ use crds::Verdict;
 
 use super::excuses::Excuse;
 use crate::gate::baseline::{BaselinePeriod, DurationMeasurement};
-use crate::gate::traffic::{Responses};
 use crate::gate::finding::Finding;
 use crate::gate::shortfall::OtherCause;
+use crate::gate::traffic::Responses;
 use crate::gate::{Condition, Instrumentation, RateLimits, Requests};
 
 /// The fewest requests that make a baseline, or a passing finding.
@@ -66,9 +66,18 @@ pub(crate) struct RateReading {
     /// What the check for gross faults has found, if it decides a quiet canary.
     pub quiet: Option<QuietReading>,
     /// Set if a whole window has no request, although some are expected.
-    pub silence: Option<Finding>,
+    pub silence: Option<Silence>,
     /// Set if the successful requests are fewer than usual, or unknown.
     pub traffic: Option<TrafficReading>,
+}
+
+/// A window without the expected requests.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Silence {
+    pub finding: Finding,
+    /// The number of requests that were expected in these `seconds`.
+    pub expected: f64,
+    pub seconds: i64,
 }
 
 /// How the requests that a test remembers relate to the minimum.
@@ -291,7 +300,7 @@ impl RateReading {
             (_, Margin::Near) => Finding::Undecided,
             (_, Margin::Within) => Finding::Passing,
         };
-        let finding = self.silence.unwrap_or(of_errors);
+        let finding = self.silence.map_or(of_errors, |silence| silence.finding);
         self.traffic.as_ref().map_or(finding, |traffic| finding.max(traffic.finding))
     }
 

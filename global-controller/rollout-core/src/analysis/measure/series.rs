@@ -13,9 +13,9 @@ use super::values::read_values;
 use crate::analysis::probe::names::{QueryName, Results, Span};
 use crate::analysis::probe::request::{MeasurementRequest, SeriesContext, SeriesProbe};
 use crate::common::TimeDelta;
-use crate::gate::traffic::{TrafficFinding};
 use crate::gate::evidence::sample::{RECOVERY_PASSES, store_queries};
 use crate::gate::finding::Finding;
+use crate::gate::traffic::TrafficFinding;
 use crate::gate::{RateLimits, Rule, Sample, SeriesHistory};
 
 /// Returns the measurement of a request, with what the series' own pods did before their canary.

@@ -4,14 +4,14 @@ use crds::Verdict;
 
 use super::hang::{Hang, find_hang, read_whole_workload};
 use super::measurement::Measurement;
-use super::reading::{ErrorReading, Shortfall, TrafficReading};
+use super::reading::{ErrorReading, Shortfall, Silence, TrafficReading};
 use crate::analysis::probe::names::{QueryName, Span};
 use crate::analysis::series::state::PodScope;
 use crate::common::TimeDelta;
-use crate::gate::traffic::{COLLAPSE_PERIOD, Responses, SIGNIFICANT_REQUESTS, Strictness, TrafficFinding, TrafficTest};
 use crate::gate::baseline::COMPARABLE_FOR;
-use crate::gate::usual_shares::count_unusual;
 use crate::gate::finding::Finding;
+use crate::gate::traffic::{COLLAPSE_PERIOD, Responses, SIGNIFICANT_REQUESTS, Strictness, TrafficFinding, TrafficTest};
+use crate::gate::usual_shares::count_unusual;
 use crate::gate::{Requests, SeriesHistory};
 
 /// The time after an update at which a window no longer has the requests that the old pods served while they drained.
@@ -23,7 +23,7 @@ pub(super) fn find_silence(
     history: &mut SeriesHistory,
     window: Requests,
     errors: ErrorReading,
-) -> Option<Finding> {
+) -> Option<Silence> {
     let Measurement { metric, context, at, .. } = *measurement;
     if window.total > 0.0 || !measurement.has_full_window() || errors.verdict() != Verdict::NoData {
         history.silent_since = None;
@@ -35,15 +35,17 @@ pub(super) fn find_silence(
     // If the baseline is from noon and the update at night, the silence did not come with the update.
     let baseline = context.baseline.filter(|_| !context.is_baseline_stale);
     let rate = recent_rate.or(baseline.map(|baseline| baseline.request_rate() * context.pods.share()))?;
-    let expected = rate * (at - since + full_window).as_secs_f64();
+    let period = at - since + full_window;
+    let expected = rate * period.as_secs_f64();
     if !context.expects_requests || expected < SIGNIFICANT_REQUESTS {
         return None;
     }
-    Some(match errors {
+    let finding = match errors {
         _ if at < since + COLLAPSE_PERIOD => Finding::Silent,
         ErrorReading::NoSeries => Finding::NoData,
         _ => Finding::LostTraffic,
-    })
+    };
+    Some(Silence { finding, expected, seconds: period.as_secs() })
 }
 
 /// Compares the successful requests with the usual ones. Returns `None` unless they are missing or unknown.
@@ -87,7 +89,11 @@ pub(super) fn read_traffic(
         return None;
     }
     let has_new_client_errors = baseline.has_fewer_client_errors_than(responses.client_errors, window.total);
-    let hang = if strictness >= Strictness::Updated { find_hang(measurement, baseline, responses, history) } else { Hang::Unproven };
+    let hang = if strictness >= Strictness::Updated {
+        find_hang(measurement, baseline, responses, history)
+    } else {
+        Hang::Unproven
+    };
     let finding = judge_traffic(measurement, responses, has_new_client_errors, hang, &mut history.traffic)?;
     let shortfall = Shortfall {
         responses,
@@ -105,7 +111,8 @@ fn count_responses(measurement: &Measurement<'_>, window: Requests, successful: 
     let redirects = measurement.results.count(QueryName::Direct).map_or(0.0, |direct| successful - direct);
     let redirects = count_unusual(redirects, window.total, measurement.usual_shares().redirects);
     let successful = successful - redirects;
-    let all_pods = measurement.count_requests(Span::AllPods).ok().filter(|_| measurement.context.scope != PodScope::Canary);
+    let all_pods =
+        measurement.count_requests(Span::AllPods).ok().filter(|_| measurement.context.scope != PodScope::Canary);
     let responses = Responses {
         seconds: measurement.window().max(TimeDelta::from_secs(1)).as_secs_f64(),
         total: window.total,

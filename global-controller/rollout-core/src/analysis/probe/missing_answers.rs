@@ -26,8 +26,10 @@ pub(super) fn list_fleet_traffic(
     }
     let sum_up = |(name, has_gap): (SeriesName, bool)| {
         let unchanged = sample.members.iter().flat_map(|member| sample.list_series(member));
-        let tests = unchanged.filter(|series| series.key.name == name).filter_map(|one| Some(one.latest?.history.traffic));
-        let rates: Vec<_> = tests.filter(|one| one.usual_rate > 0.0).map(|one| (one.latest_rate, one.usual_rate)).collect();
+        let tests =
+            unchanged.filter(|series| series.key.name == name).filter_map(|one| Some(one.latest?.history.traffic));
+        let rates: Vec<_> =
+            tests.filter(|one| one.usual_rate > 0.0).map(|one| (one.latest_rate, one.usual_rate)).collect();
         let fleet = FleetTraffic::of_sample(&rates, sample.state.plan.len().saturating_sub(1), has_gap);
         (name, fleet)
     };
@@ -40,10 +42,16 @@ fn find_shortfall(series: &Series<'_>) -> Option<TrafficTest> {
 }
 
 /// Returns whether missing answers can fail the member of a series `at` a time.
-pub(super) fn may_fail_by_silence(series: &Series<'_>, active: &AnalysisRun<'_>, at: Timestamp, inputs: &Inputs) -> bool {
+pub(super) fn may_fail_by_silence(
+    series: &Series<'_>,
+    active: &AnalysisRun<'_>,
+    at: Timestamp,
+    inputs: &Inputs,
+) -> bool {
     let Some(member) = &series.key.member else { return false };
     // With the `Recreate` strategy, no pod answers for a while.
-    let has_pods = || inputs.reports.get(member).and_then(|report| report.workload.as_ref()).is_some_and(|one| one.keeps_capacity);
+    let has_pods =
+        || inputs.reports.get(member).and_then(|report| report.workload.as_ref()).is_some_and(|one| one.keeps_capacity);
     active.subject != Subject::Window
         && !series.run.gating.waivers.silence
         && !series.run.stage().is_expedited

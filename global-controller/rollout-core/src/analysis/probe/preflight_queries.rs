@@ -236,7 +236,10 @@ impl RequestBuilder<'_> {
             // A user's queries do not distinguish client errors, so `good` stands for the successful requests.
             let good = if let Rule::SuccessRate { good, .. } = &metric.rule { Some(good) } else { None };
             current = current
-                .and(QueryName::Successful(Span::Current), metric.rate_queries(discovery).map(|all| &all.successful).or(good))
+                .and(
+                    QueryName::Successful(Span::Current),
+                    metric.rate_queries(discovery).map(|all| &all.successful).or(good),
+                )
                 .and(QueryName::Duration(Span::Current), Some(mean));
         }
         self.add_queries(series.over(seconds), current)?;

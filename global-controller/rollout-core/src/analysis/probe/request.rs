@@ -10,8 +10,8 @@ use super::preflight_check::PreflightCheck;
 use crate::analysis::series::state::PodScope;
 use crate::common::{RunId, StageName, TimeDelta, Timestamp};
 use crate::gate::baseline::{BaselinePeriod, Discovery};
-use crate::gate::traffic::{ObservedPods};
 use crate::gate::shortfall::FleetTraffic;
+use crate::gate::traffic::ObservedPods;
 use crate::gate::{FactKey, GateId, Metric, Query, Requests, SeriesKey};
 use crate::model::Run;
 

@@ -13,11 +13,11 @@ use crate::analysis::series::quiet::find_quiet_pause;
 use crate::analysis::series::run::{AnalysisRun, round_window};
 use crate::analysis::series::state::{PodScope, Series};
 use crate::common::{MemberName, Timestamp};
-use crate::gate::baseline::{Discovery};
-use crate::gate::traffic::{ObservedPods};
+use crate::gate::baseline::Discovery;
 use crate::gate::evidence::check::CheckPhase;
 use crate::gate::queries::template::UnresolvedPlaceholder;
 use crate::gate::shortfall::FleetTraffic;
+use crate::gate::traffic::ObservedPods;
 use crate::gate::{Query, Rule, Sample, SeriesName, Template};
 use crate::model::placeholders::QueryScope;
 use crate::model::pod_canary::MeasuredCanary;
@@ -101,9 +101,13 @@ pub(super) fn build_request(
         key: series.key.clone(),
         metric: Arc::clone(metric),
         names,
-        context: SeriesContext { blip_seconds, discovery,
+        context: SeriesContext {
+            blip_seconds,
+            discovery,
             may_fail_by_silence: may_fail_by_silence(series, active, at, inputs),
-            all_pods_seconds: find_all_pods_range(series, window, at).unwrap_or(0), ..build_context(series, active, peers, state, at) },
+            all_pods_seconds: find_all_pods_range(series, window, at).unwrap_or(0),
+            ..build_context(series, active, peers, state, at)
+        },
         unresolved: unresolved.map(|unresolved| unresolved.describe(&member.cloned().unwrap_or_default()).text),
     };
     // While a run waits at the entry of prod, it keeps measuring staging. That is no evidence from prod.

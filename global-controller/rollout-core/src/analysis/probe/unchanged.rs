@@ -88,7 +88,8 @@ fn build_request(
     let gate = sample.gate_id();
     let scope =
         QueryScope { rollout: &state.header.name, member: Some(member), pods: None, window_seconds, gate: Some(gate) };
-    let NamedTemplates { names, templates } = NamedTemplates::of_requests(metric, discovery, Span::Window).and_successful(metric, discovery);
+    let NamedTemplates { names, templates } =
+        NamedTemplates::of_requests(metric, discovery, Span::Window).and_successful(metric, discovery);
     let context = SeriesContext {
         rate_count: u32::try_from(sample.members.len()).ok()?,
         discovery,

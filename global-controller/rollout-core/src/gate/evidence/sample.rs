@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use super::check::{CheckPhase, CheckProgress};
 use crate::common::{MemberName, RunNumber, Timestamp, format};
 use crate::gate::baseline::{Discovery, Slowness};
-use crate::gate::traffic::{TrafficTest};
 use crate::gate::finding::Finding;
 use crate::gate::success_rate::Bursts;
+use crate::gate::traffic::TrafficTest;
 use crate::gate::{Query, RateTest, Rule};
 
 /// The maximum number of queries stored for display: both queries of a success rate.

@@ -143,7 +143,8 @@ impl Search {
 
 /// Returns the number of conventions under which a search has counted requests.
 pub(crate) fn count_busy_conventions<'r>(results: impl Iterator<Item = (SearchQuery, &'r QueryResult)>) -> usize {
-    let values = results.filter(|(query, _)| *query == SearchQuery::Convention).filter_map(|(_, one)| one.first_number());
+    let values =
+        results.filter(|(query, _)| *query == SearchQuery::Convention).filter_map(|(_, one)| one.first_number());
     values.filter(|value| *value >= f64::from(ROW_FACTOR)).count()
 }
 
