@@ -160,7 +160,7 @@ impl Service {
     /// Evaluates a built-in query for the time `at`, with the samples that have arrived by `now`. Returns `None` for any other.
     pub fn evaluate(&self, query: &str, at: Timestamp, now: Timestamp) -> Option<QueryResult> {
         // The workload has no series under other names.
-        if query.starts_with("count({") || query.contains("__name__") || query.starts_with("max(max_over_time(") {
+        if query.starts_with("count({") || query.contains("__name__") || query.contains("max(max_over_time(") {
             return Some(QueryResult::Values(Vec::new()));
         }
         let (member, _) = query.split_once("cluster=\"")?.1.split_once('"')?;

@@ -10,6 +10,7 @@ use crate::analysis::series::state::PodScope;
 use crate::common::TimeDelta;
 use crate::gate::baseline::COMPARABLE_FOR;
 use crate::gate::finding::Finding;
+use crate::gate::shortfall::OtherCause;
 use crate::gate::traffic::{COLLAPSE_PERIOD, Responses, SIGNIFICANT_REQUESTS, Strictness, TrafficFinding, TrafficTest};
 use crate::gate::usual_shares::count_unusual;
 use crate::gate::{Requests, SeriesHistory};

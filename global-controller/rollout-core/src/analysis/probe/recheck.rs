@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::data_checks::{CheckedSeries, DataCheck, Slot};
-use super::names::{NamedTemplates, QueryName, Span};
+use super::names::{NamedTemplates, Span};
 use super::request::{DueMeasurements, MeasurementRequest, Observed, SeriesContext, SeriesProbe};
 use crate::analysis::series::baselines::find_preflight;
 use crate::analysis::series::recheck::ActiveRecheck;
@@ -30,8 +30,8 @@ pub(super) fn add_due(run: &Run, state: &RolloutState, inputs: &Inputs, due: &mu
     let scope =
         QueryScope { rollout: &state.header.name, member: Some(member), pods: None, window_seconds, gate: Some(gate) };
     // The damage may also be client errors, or requests that hang.
-    let NamedTemplates { names, templates } = NamedTemplates::of_rule(metric, discovery, Span::Window)
-        .and(QueryName::Successful(Span::Window), metric.successful_template(discovery));
+    let NamedTemplates { names, templates } = NamedTemplates::of_requests(metric, discovery, Span::Window)
+        .and_successful(metric, discovery);
     let Ok(queries) = run.render_series(metric, workload.as_ref(), &templates, scope, inputs) else { return };
     let context = SeriesContext {
         discovery,

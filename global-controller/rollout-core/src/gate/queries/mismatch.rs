@@ -109,7 +109,8 @@ fn build_label_queries() -> Vec<(LabelPair, Template)> {
 /// Returns the query for the time of the namespace's latest scrape in the last hour, in Unix seconds.
 pub(crate) fn last_scrape_query(from: MeasuredFrom) -> Template {
     let up = ["up{", cluster_matcher(from), r#"{{source.namespace}}="{{namespace}}"}"#].concat();
-    Template::builtin(&format!("max(max_over_time(timestamp({up})[1h:4m]))"))
+    // The last step of the subquery can be four minutes old, so it decides only if there is no current sample.
+    Template::builtin(&format!("max(timestamp({up})) or max(max_over_time(timestamp({up})[1h:4m]))"))
 }
 
 /// Returns whether a label has a common name of the cluster label. Istio's `destination_cluster` is the same in all clusters.
