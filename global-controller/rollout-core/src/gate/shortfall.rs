@@ -1,6 +1,8 @@
 //! Whether missing answers are more than chance, the service's own variation and the other clusters explain (rule 82,
 //! [ADR 30](../../../../docs/adr/0030-missing-answers.md)).
 
+use std::ops::RangeInclusive;
+
 use serde::{Deserialize, Serialize};
 
 use super::baseline::{BaselinePeriod, median};
@@ -9,6 +11,8 @@ use crate::common::TimeDelta;
 
 /// The share of the expected answers that must be missing. Ordinary traffic often dips by less.
 const SHORT_SHARE: f64 = 1.0 / 3.0;
+/// The share of the recent answers that must be missing for a shortfall to begin.
+const FALL_SHARE: f64 = 0.25;
 /// The standard deviations of a shortfall that chance does not explain, although it is tested for hours.
 const CERTAIN_DEVIATIONS: f64 = 4.0;
 /// The same for a question that is asked only a few times.
@@ -21,8 +25,10 @@ pub(crate) const MIN_RATE: f64 = 0.8;
 pub(crate) const MISSING_SECONDS: f64 = 90.0;
 /// The trend of the other clusters above which it is only noise, which would hide a hang.
 const STEADY_TREND: f64 = 0.96;
+/// The requests that other clusters gain for each one that is missing, if they have been moved.
+const MOVED_PER_MISSING: RangeInclusive<f64> = 0.6..=3.0;
 /// The time in which a silent canary is judged by the likelier explanation. Later, a drift of the traffic would decide.
-const CANARY_SECONDS: std::ops::RangeInclusive<f64> = 210.0..=420.0;
+const CANARY_SECONDS: RangeInclusive<f64> = 240.0..=360.0;
 
 /// The answers that some pods should give in a period.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -50,18 +56,22 @@ impl Expected {
         Self { answers: self.answers * trend, ..self }
     }
 
-    /// Returns whether too many answers are missing. Once a shortfall `has_begun`, one lucky window does not end it.
-    pub fn is_short(self, answers: f64, has_begun: bool) -> bool {
-        let missing = self.answers - answers;
-        missing > SHORT_SHARE * self.answers && (has_begun || missing > CERTAIN_DEVIATIONS * self.deviation)
+    /// Returns whether too many answers are missing.
+    pub fn is_short(self, answers: f64) -> bool {
+        self.answers - answers > SHORT_SHARE * self.answers
     }
 
-    /// Returns whether the `answers` of a whole workload lack the share that its silent canary has `lost`.
+    /// Returns whether the answers are clearly fewer, and chance does not explain that.
+    pub fn has_fallen(self, answers: f64) -> bool {
+        self.answers - answers > (FALL_SHARE * self.answers).max(CERTAIN_DEVIATIONS * self.deviation)
+    }
+
+    /// Returns whether the `answers` of a whole workload lack the `share` of its silent canary.
     ///
     /// If clients only keep their connections to the old pods, those serve everything. If the canary swallows its requests, nobody does.
-    pub fn lacks_share(self, answers: f64, lost: f64) -> bool {
+    pub fn lacks_share(self, answers: f64, share: f64) -> bool {
         let missing = self.answers - answers;
-        let loss = lost * self.answers;
+        let loss = share * self.answers;
         let can_tell = CANARY_SECONDS.contains(&self.seconds) && loss > LIKELY_DEVIATIONS * self.deviation;
         missing > loss / 2.0 && (can_tell || missing > CERTAIN_DEVIATIONS * self.deviation)
     }
@@ -83,36 +93,50 @@ pub(crate) enum OtherCause {
 pub(crate) struct FleetTraffic {
     /// The factor by which the traffic of the unchanged clusters has fallen, or 1.
     pub trend: f64,
-    /// The requests per second that all other clusters have gained, if chance does not explain those of the sample.
-    pub gained_rate: f64,
+    /// The requests per second that the sample has gained, or 0 if chance explains them.
+    gained_rate: f64,
+    /// The number of other clusters for each one in the sample.
+    scale: f64,
     /// Whether the series have vanished on a cluster that had them with the revision, or never got it.
     pub has_gap: bool,
 }
 
 impl Default for FleetTraffic {
     fn default() -> Self {
-        Self { trend: 1.0, gained_rate: 0.0, has_gap: false }
+        Self { trend: 1.0, gained_rate: 0.0, scale: 1.0, has_gap: false }
     }
 }
 
+/// The answers per second of an unchanged cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PeerRates {
+    pub latest: f64,
+    pub usual: f64,
+    /// Those before the run's first update.
+    pub baseline: f64,
+}
+
 impl FleetTraffic {
-    /// Sums up the latest and the usual answers per second of a sample of the `others`.
-    pub fn of_sample(rates: &[(f64, f64)], others: usize, has_gap: bool) -> Self {
+    /// Sums up a sample of the `others`.
+    pub fn of_sample(sample: &[PeerRates], others: usize, has_gap: bool) -> Self {
         let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
-        let trend = median(rates.iter().map(|(latest, usual)| latest / usual).collect());
-        let gain: f64 = rates.iter().map(|(latest, usual)| latest - usual).sum();
-        let usual: f64 = rates.iter().map(|(_, usual)| usual).sum();
-        let deviation = (usual / TimeDelta::from_secs(MEAN_SECONDS).as_secs_f64()).sqrt();
-        let is_gain = gain > CERTAIN_DEVIATIONS * deviation;
+        let sum = |rate: fn(&PeerRates) -> f64| sample.iter().map(rate).sum::<f64>();
+        let trend = median(sample.iter().map(|peer| peer.latest / peer.usual).collect());
+        // A drain during a pod canary shows only after the promotion, when the others are already used to their gain.
+        let earlier = sum(|peer| peer.usual).min(sum(|peer| peer.baseline));
+        let gain = sum(|peer| peer.latest) - earlier;
+        let deviation = (earlier / TimeDelta::from_secs(MEAN_SECONDS).as_secs_f64()).sqrt();
         Self {
             trend: trend.filter(|trend| *trend < STEADY_TREND).unwrap_or(1.0),
-            gained_rate: if is_gain { gain * (count(others) / count(rates.len())).max(1.0) } else { 0.0 },
+            gained_rate: if gain > LIKELY_DEVIATIONS * deviation { gain } else { 0.0 },
+            scale: count(others) / count(sample.len().max(1)),
             has_gap,
         }
     }
 
-    /// Returns whether the other clusters have gained at least half of the requests that one is missing.
+    /// Returns whether the sample, or all other clusters, have gained about the requests that one is missing. A morning brings more.
     pub fn has_gained(self, expected: Expected, answers: f64) -> bool {
-        self.gained_rate > 0.0 && 2.0 * self.gained_rate * expected.seconds > expected.answers - answers
+        let gained = self.gained_rate * expected.seconds / (expected.answers - answers);
+        MOVED_PER_MISSING.contains(&gained) || MOVED_PER_MISSING.contains(&(gained * self.scale))
     }
 }

@@ -25,6 +25,8 @@ pub(crate) const SIGNIFICANT_REQUESTS: f64 = 20.0;
 pub(crate) const COLLAPSE_PERIOD: TimeDelta = TimeDelta::from_mins(2);
 /// The time constant with which the usual traffic follows a change, so that a night is not a collapse.
 const FOLLOW_SECONDS: f64 = 600.0;
+/// The same for the recent traffic, which tells a sudden shortfall from a steep evening.
+const RECENT_SECONDS: f64 = 120.0;
 
 impl BaselinePeriod {
     /// Returns whether a far larger share of `total` requests got client errors than in this period.
@@ -113,6 +115,8 @@ pub(crate) struct TrafficTest {
     pub has_served: bool,
     /// The usual successful requests per second of the whole workload. 0 until the first measurement.
     pub usual_rate: f64,
+    /// The answers per second in the last minutes before any collapse.
+    recent_rate: f64,
     /// The usual client errors per second. They follow a scanner, so that a later dip in the traffic is not blamed on it.
     usual_client_error_rate: f64,
     /// Whether the series has been absent since the collapse began, so that scrapes may be missing instead of requests.
@@ -160,6 +164,15 @@ impl TrafficTest {
         matches!(self.finding, TrafficFinding::Dropped | TrafficFinding::Lost)
     }
 
+    /// Returns whether a part of the answers is missing. A shortfall begins suddenly, and one lucky window does not end it.
+    fn is_short(&self, window: Responses, baseline: &BaselinePeriod, strictness: Strictness) -> bool {
+        let answers = window.answered_by_all();
+        let expect = |rate| Expected::new(rate, window.seconds, baseline);
+        let has_begun = self.collapsed.seconds > 0.0 && strictness >= Strictness::Updated;
+        let begins = strictness >= Strictness::Recent && expect(self.recent_rate).has_fallen(answers);
+        (has_begun || begins) && expect(self.usual_rate).is_short(answers)
+    }
+
     /// Adds the latest `window`, whose last `new_seconds` no earlier one has covered.
     pub fn observe(
         &mut self,
@@ -173,6 +186,7 @@ impl TrafficTest {
         let pod_share = pods.share();
         if self.usual_rate <= 0.0 {
             self.usual_rate = baseline.successful_rate;
+            self.recent_rate = baseline.successful_rate;
             self.usual_client_error_rate = baseline.client_error_rate;
         }
         let expected = self.usual_rate * pod_share * window.seconds;
@@ -190,10 +204,7 @@ impl TrafficTest {
         let answered = window.answered();
         self.latest_rate = answered / window.seconds;
         // Load balancing gives a canary any share, and one that has renamed its metrics lowers those of its workload.
-        let is_short = strictness >= Strictness::Recent
-            && pods == ObservedPods::Same
-            && Expected::new(self.usual_rate, window.seconds, baseline)
-                .is_short(window.answered_by_all(), self.collapsed.seconds > 0.0);
+        let is_short = pods == ObservedPods::Same && self.is_short(window, baseline, strictness);
         let has_collapsed = answered < least_share * expected || has_lost_some || is_short;
         if !has_collapsed || (self.has_served && !is_refusing && strictness < Strictness::Updated) {
             // Client errors that replace the answers little by little must not become the usual ones.
@@ -203,6 +214,8 @@ impl TrafficTest {
                 (new_seconds / FOLLOW_SECONDS).min(0.5)
             };
             self.usual_rate += (answered / pod_share / window.seconds - self.usual_rate) * share;
+            let quickly = (share * FOLLOW_SECONDS / RECENT_SECONDS).min(1.0);
+            self.recent_rate += (window.answered_by_all() / pod_share / window.seconds - self.recent_rate) * quickly;
             let client_error_rate = window.client_errors / pod_share / window.seconds;
             self.usual_client_error_rate += (client_error_rate - self.usual_client_error_rate) * share;
             self.collapsed = Responses::default();

@@ -31,7 +31,7 @@ pub(super) fn find_hang(
     let context = measurement.context;
     let hang = match (context.scope, context.pods) {
         (PodScope::Canary, ObservedPods::Canary(share)) => {
-            judge_canary(measurement, baseline, window, share, &mut history.traffic)
+            judge_canary(measurement, baseline, share, &mut history.traffic)
         }
         // The pod of a StatefulSet may have handed its role to another.
         (PodScope::Canary, _) => Hang::Unproven,
@@ -63,10 +63,10 @@ fn judge_workload(
     let answers = window.answered_by_all();
     if fleet.has_gained(expected, answers) {
         traffic.other_cause = Some(OtherCause::Moved);
-    } else if fleet.trend < 1.0 && !expected.with_trend(fleet.trend).is_short(answers, true) {
+    } else if fleet.trend < 1.0 && !expected.with_trend(fleet.trend).is_short(answers) {
         traffic.other_cause = Some(OtherCause::Shared);
     }
-    if !expected.is_short(answers, false) || traffic.usual_rate < MIN_RATE {
+    if !expected.is_short(answers) || !expected.has_fallen(answers) || traffic.usual_rate < MIN_RATE {
         return Hang::Unproven;
     }
     let has_lasted = measurement.has_two_scrapes() && traffic.missing_seconds(window) >= MISSING_SECONDS;
@@ -77,7 +77,6 @@ fn judge_workload(
 fn judge_canary(
     measurement: &Measurement<'_>,
     baseline: &BaselinePeriod,
-    window: Responses,
     share: f64,
     traffic: &mut TrafficTest,
 ) -> Hang {
@@ -85,14 +84,13 @@ fn judge_canary(
     let fleet = measurement.context.fleet;
     let seconds = TimeDelta::from_secs(measurement.context.all_pods_seconds).as_secs_f64();
     let expected = Expected::new(usual_rate, seconds, baseline);
-    let lost = share - window.total / window.seconds / usual_rate;
-    if !expected.lacks_share(rate * seconds, lost) {
+    if !expected.lacks_share(rate * seconds, share) {
         return Hang::Unproven;
     }
     // A drain also takes requests from the old pods, beyond the canary's share.
     if rate < (1.0 - 2.0 * share) * usual_rate && fleet.has_gained(expected, rate * seconds) {
         traffic.other_cause = Some(OtherCause::Moved);
-    } else if !expected.with_trend(fleet.trend).lacks_share(rate * seconds, lost) {
+    } else if !expected.with_trend(fleet.trend).lacks_share(rate * seconds, share) {
         traffic.other_cause = Some(OtherCause::Shared);
     }
     if traffic.has_dropped() && measurement.has_two_scrapes() { Hang::Proven } else { Hang::Unproven }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::analysis::series::run::{AnalysisRun, round_window};
 use crate::analysis::series::state::{PodScope, Series};
-use crate::analysis::series::unchanged::UnchangedSample;
+use crate::analysis::series::unchanged::{UnchangedSample, UnchangedSeries};
 use crate::common::Timestamp;
 use crate::gate::SeriesName;
 use crate::gate::baseline::BASELINE_SECONDS;
-use crate::gate::shortfall::FleetTraffic;
+use crate::gate::shortfall::{FleetTraffic, PeerRates};
 use crate::gate::traffic::{TrafficFinding, TrafficTest};
 use crate::model::Inputs;
 use crate::model::run::subject::Subject;
@@ -26,14 +26,17 @@ pub(super) fn list_fleet_traffic(
     }
     let sum_up = |(name, has_gap): (SeriesName, bool)| {
         let unchanged = sample.members.iter().flat_map(|member| sample.list_series(member));
-        let tests =
-            unchanged.filter(|series| series.key.name == name).filter_map(|one| Some(one.latest?.history.traffic));
-        let rates: Vec<_> =
-            tests.filter(|one| one.usual_rate > 0.0).map(|one| (one.latest_rate, one.usual_rate)).collect();
+        let rates: Vec<_> = unchanged.filter(|one| one.key.name == name).filter_map(|one| find_rates(&one)).collect();
         let fleet = FleetTraffic::of_sample(&rates, sample.state.plan.len().saturating_sub(1), has_gap);
         (name, fleet)
     };
     gaps.into_iter().map(sum_up).collect()
+}
+
+fn find_rates(series: &UnchangedSeries<'_>) -> Option<PeerRates> {
+    let traffic = series.latest?.history.traffic;
+    let baseline = series.baseline.period?.successful_rate;
+    (traffic.usual_rate > 0.0).then_some(PeerRates { latest: traffic.latest_rate, usual: traffic.usual_rate, baseline })
 }
 
 /// Returns the test of a series that lacked answers in its last measurement.
