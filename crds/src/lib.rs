@@ -35,7 +35,7 @@ pub use api::runs::{
     CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, MetricUnit, RecordedEvent,
     RunDetails, RunList, RunRecord,
 };
-pub use common::api_level::{AGENT_API_LEVEL, FIRST_API_LEVEL, HANDOVER_API_LEVEL};
+pub use common::api_level::{AGENT_API_LEVEL, FIRST_API_LEVEL, HANDOVER_API_LEVEL, OUTCOMES_API_LEVEL};
 pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};
 pub use common::names::*;

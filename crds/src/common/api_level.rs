@@ -6,6 +6,9 @@ pub const FIRST_API_LEVEL: i32 = 1;
 /// The API level that added handovers between rollouts, and empty payloads.
 pub const HANDOVER_API_LEVEL: i32 = 2;
 
+/// The API level that added redirects and unanswered requests to [`crate::RequestOutcome`].
+pub const OUTCOMES_API_LEVEL: i32 = 2;
+
 /// The API level of agents in this release. An agent never receives an assignment above its level.
 ///
 /// Raise it once per release that adds something that published agents cannot read. Return the new level from

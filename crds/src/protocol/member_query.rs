@@ -38,7 +38,8 @@ impl<Q> MemberQuery<Q> {
 pub enum ProviderQuery {
     /// A query for the member's Prometheus.
     Metric(String),
-    /// A query for requests by outcome. The result is that of [`crate::RequestOutcome::count_requests`].
+    /// A query for requests by outcome. The result is that of [`crate::RequestOutcome::count_requests`]. Needs
+    /// [`crate::OUTCOMES_API_LEVEL`].
     #[serde(rename_all = "camelCase")]
     Requests {
         /// The query.

@@ -1,8 +1,9 @@
 //! Runs queries through the agents of members: checks, and metric queries with `analysis.from: Member`.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crds::{AgentInfo, ProviderQuery, QueryResult};
+use crds::{AgentInfo, OUTCOMES_API_LEVEL, ProviderQuery, QueryResult};
 use rollout_core::{Query, Timestamp};
 use tokio::time::Instant;
 
@@ -26,6 +27,8 @@ pub(crate) struct AgentQueries<'a> {
 impl AgentQueries<'_> {
     /// Runs the queries, given as (member, query), and returns their results in order. Each member gets one message.
     pub async fn run(&self, queries: &[(&str, &Query)], at: Timestamp) -> Vec<QueryResult> {
+        let queries: Vec<_> =
+            queries.iter().map(|(member, query)| (*member, self.adapt_to_agent(member, query))).collect();
         let mut results = BTreeMap::new();
         let mut by_member: BTreeMap<&str, Vec<(usize, ProviderQuery)>> = BTreeMap::new();
         // Many series can ask the same of one control member, and the counts of requests share a query. Each query gets
@@ -58,6 +61,19 @@ impl AgentQueries<'_> {
         results.extend(futures::future::join_all(batches).await.into_iter().flatten());
         let copies = queries.iter().zip(&sources);
         copies.filter_map(|((_, query), source)| Some(query.select_result(results.get(source)?.clone()))).collect()
+    }
+
+    /// Returns a count of requests as its own query if the member's agent does not know all outcomes.
+    fn adapt_to_agent<'q>(&self, member: &str, query: &'q Query) -> Cow<'q, Query> {
+        if query.count.is_none() {
+            return Cow::Borrowed(query);
+        }
+        let mirror = self.caches.mirror.read();
+        let agent = mirror.member(member).and_then(|stored| stored.info.as_ref());
+        if agent.is_some_and(|agent| agent.api_level >= OUTCOMES_API_LEVEL) {
+            return Cow::Borrowed(query);
+        }
+        Cow::Owned(Query { count: None, ..query.clone() })
     }
 
     /// Sends one message to a member, and returns the results as its agent sent them.

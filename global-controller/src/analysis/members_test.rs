@@ -83,25 +83,51 @@ async fn each_member_gets_one_query_and_its_own_results() {
     replica.close().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn agent_gets_one_query_for_good_and_total() {
+/// Returns what an agent with `api_level` is sent for the default gate, and the results of `good` and `total`.
+async fn count_through_agent(
+    api_level: i32,
+    respond: fn(&ProviderQuery) -> QueryResult,
+) -> (Vec<ProviderQuery>, Vec<QueryResult>) {
     let replica = replica_with_analysis(1, serde_json::json!({}), None).await;
-    let info = AgentInfo { has_prometheus: true, ..AgentInfo::default() };
+    let info = AgentInfo { has_prometheus: true, api_level, ..AgentInfo::default() };
     replica.write(vec![put(keys::info("m000"), &info).unwrap()]).await;
     let due = due_measurements(&replica).requests;
     let responding = async {
         let [sent]: [_; 1] = replica.member_queries.take_unsent("m000", Instant::now()).try_into().unwrap();
-        let is_count = |query: &&ProviderQuery| format!("{query:?}").contains(" unless ");
-        let counts: Vec<_> = sent.queries.iter().filter(is_count).collect();
-        assert!(matches!(counts[..], [ProviderQuery::Requests { .. }]), "{counts:?}");
-        let results = vec![QueryResult::Values(vec![10.0, 9.0]); sent.queries.len()];
+        let results = sent.queries.iter().map(respond).collect();
         replica.member_queries.complete(MemberQueryResponse { member: "m000".to_owned(), id: sent.id, results });
+        sent.queries
     };
     let measurer = replica.measurer();
-    let (results, ()) =
+    let (results, sent) =
         futures::future::join(crate::analysis::providers::run_requests(&measurer, "", &due), responding).await;
-    assert_eq!(results[0][..2], [value(9.0), value(10.0)]);
     replica.close().await;
+    (sent, results[0][..2].to_vec())
+}
+
+fn is_by_outcome(query: &ProviderQuery) -> bool {
+    matches!(query, ProviderQuery::Requests { .. })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn agent_gets_one_query_for_good_and_total() {
+    let respond = |query: &ProviderQuery| {
+        QueryResult::Values(if is_by_outcome(query) { vec![10.0, 9.0, 8.0, 7.0, 6.0] } else { Vec::new() })
+    };
+    let (sent, results) = count_through_agent(crds::AGENT_API_LEVEL, respond).await;
+    assert_eq!(sent.iter().filter(|query| is_by_outcome(query)).count(), 1, "{sent:?}");
+    assert_eq!(results, [value(9.0), value(10.0)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_49_agent_of_the_first_release_gets_a_query_for_each_count() {
+    let respond = |query: &ProviderQuery| match query {
+        ProviderQuery::Metric(text) if text.contains(r#"code!~"5..""#) => value(9.0),
+        _ => value(10.0),
+    };
+    let (sent, results) = count_through_agent(crds::FIRST_API_LEVEL, respond).await;
+    assert!(!sent.iter().any(is_by_outcome), "{sent:?}");
+    assert_eq!(results, [value(9.0), value(10.0)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
