@@ -5,7 +5,7 @@
 //! member gets exactly the result of its own query: every selector identifies the member by the same label, and no
 //! operation drops that label or treats it specially. Any other query runs once per member.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use prometheus_query::Labels;
@@ -71,6 +71,8 @@ pub(super) struct BatchQuery {
     pub query: String,
     /// The label that identifies the member of a series.
     label: String,
+    /// The members' values of that label.
+    members: BTreeSet<String>,
     /// The value for a member without series, from `or vector(…)`.
     fallback: Option<f64>,
 }
@@ -96,15 +98,17 @@ impl BatchQuery {
         // Only use a query that survives a round trip through the parser unchanged.
         let round_trips =
             !query.contains(MEMBER_MARK) && parser::parse(&query).is_ok_and(|reparsed| reparsed == rewritten);
-        round_trips.then_some(Self { query: regexes.restore(&query)?, label, fallback })
+        let members = values.iter().map(ToString::to_string).collect();
+        round_trips.then_some(Self { query: regexes.restore(&query)?, label, members, fallback })
     }
 
     /// Splits the result by the member label and removes that label. Members without series have no entry.
     pub(super) fn split_by_member(&self, series: Vec<(Labels, f64)>) -> BTreeMap<String, Vec<(Labels, f64)>> {
         let mut parts: BTreeMap<String, Vec<(Labels, f64)>> = BTreeMap::new();
         for (mut labels, value) in series {
-            let name = labels.remove(&self.label).unwrap_or_default();
-            parts.entry(name).or_default().push((labels, value));
+            if let Some(member) = self.take_member(&mut labels) {
+                parts.entry(member).or_default().push((labels, value));
+            }
         }
         // Without the member label, the series can have another order.
         for part in parts.values_mut() {
@@ -113,10 +117,31 @@ impl BatchQuery {
         parts
     }
 
+    /// Removes the member label of a series, and returns the member that it names.
+    ///
+    /// Azure's managed Prometheus ignores case, and returns the names and values of labels in an unpredictable one.
+    fn take_member(&self, labels: &mut Labels) -> Option<String> {
+        let value = labels.remove(&self.label).or_else(|| {
+            let name = find_ignoring_case(labels.keys(), &self.label)?;
+            labels.remove(&name)
+        })?;
+        if self.members.contains(&value) {
+            return Some(value);
+        }
+        find_ignoring_case(self.members.iter(), &value)
+    }
+
     /// Returns the result for a member without series.
     pub(super) fn empty_result(&self) -> Vec<(Labels, f64)> {
         self.fallback.map(|number| (Labels::new(), number)).into_iter().collect()
     }
+}
+
+/// Returns the one of `names` that equals `wanted` in any case, or `None` if several do.
+fn find_ignoring_case<'a>(names: impl Iterator<Item = &'a String>, wanted: &str) -> Option<String> {
+    let mut found = names.filter(|name| name.eq_ignore_ascii_case(wanted));
+    let first = found.next()?;
+    found.next().is_none().then(|| first.clone())
 }
 
 /// The quoted regular expressions of a query, in which their indices stand for them. The parser compiles every one that it
@@ -427,10 +452,12 @@ mod tests {
         }
         let dotted = Instrumentation::all().step_by(7).map(|one| one.with_labels(PodLabels::Dotted));
         for instrumentation in Instrumentation::all().chain(dotted) {
-            let BuiltInQueries { total, current_rate, duration, timed, restarts, data_end, .. } =
-                instrumentation.queries(MeasuredFrom::Hub);
+            let BuiltInQueries {
+                total, current_rate, duration, timed, restarts, data_end, worst_pod, usual_fall, ..
+            } = instrumentation.queries(MeasuredFrom::Hub);
             let slowdown = instrumentation.slowdown_query(MeasuredFrom::Hub, 600, 300);
-            for template in [total, current_rate, duration, timed, restarts, data_end, &slowdown] {
+            for template in [total, current_rate, duration, timed, restarts, data_end, worst_pod, usual_fall, &slowdown]
+            {
                 assert_batched(template);
             }
             assert_batched(&instrumentation.earlier_queries(MeasuredFrom::Hub, 600, 300)[0]);
@@ -515,6 +542,17 @@ mod tests {
         }
         assert_eq!(BatchQuery::build(r#"n{c="{{member}}"}"#, &["a", ""]), None, "an empty label value");
         assert_eq!(BatchQuery::build(r#"n{c="{{member}}"}"#, &["a|b"]), None, "a value with regex syntax");
+    }
+
+    #[test]
+    fn member_label_in_another_case_counts_unless_it_is_ambiguous() {
+        let batch = BatchQuery::build(r#"sum(n{c="{{member}}"})"#, &["east", "east", "North", "west", "West"]).unwrap();
+        let series =
+            [("c", "EAST", 1.0), ("C", "north", 2.0), ("c", "west", 3.0), ("c", "West", 4.0), ("c", "WEST", 5.0)];
+        let series = series.map(|(name, member, value)| (Labels::from([(name.to_owned(), member.to_owned())]), value));
+        let expected = [("east", 1.0), ("North", 2.0), ("west", 3.0), ("West", 4.0)];
+        let expected = expected.map(|(member, value)| (member.to_owned(), vec![(Labels::new(), value)]));
+        assert_eq!(batch.split_by_member(series.into()), BTreeMap::from(expected));
     }
 
     #[test]
