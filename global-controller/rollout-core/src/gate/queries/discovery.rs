@@ -1,8 +1,9 @@
 //! Finds the names under which a workload reports its requests (rule 26).
 //!
 //! The first search tries only the common names, so most workloads cost no more. If it finds nothing, later ones add dotted metric
-//! names, and move on to each pair of labels under which the workload has any series.
+//! names, and move on to each pair of labels under which the workload has a request metric.
 
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
 use crds::{MeasuredFrom, MetricConvention, QueryResult};
@@ -45,7 +46,7 @@ pub enum SearchQuery {
     Native,
     /// The request counter of one convention.
     Convention,
-    /// Any series of the workload under other labels.
+    /// A request metric of the workload under other labels.
     Labels(PodLabels),
 }
 
@@ -53,7 +54,7 @@ pub enum SearchQuery {
 struct SearchQueries {
     native: Template,
     by_convention: Vec<(MetricConvention, Template)>,
-    /// Counts the series of the workload under each of [`Search::later_labels`].
+    /// Counts the series of the workload's request metrics under each of [`Search::later_labels`].
     by_labels: Vec<(PodLabels, Template)>,
 }
 
@@ -107,11 +108,10 @@ impl Search {
                 }
             }
         }
-        let count_series = |labels| Template::builtin(&format!("count({{{}}})", workload_matchers(from, labels)));
         SearchQueries {
-            native: build_native_query(rows().map(|(_, row)| row.histogram).collect(), &workload),
+            native: build_native_query(&rows().map(|(_, row)| row.histogram).collect(), &workload),
             by_convention,
-            by_labels: self.later_labels().into_iter().map(|labels| (labels, count_series(labels))).collect(),
+            by_labels: self.later_labels().into_iter().flat_map(|labels| build_label_queries(labels, from)).collect(),
         }
     }
 
@@ -170,12 +170,32 @@ fn list_terms(index: usize, row: &Row, workload: &str) -> Vec<String> {
 }
 
 /// Returns the query for native histograms. Their series have the bare name, like the quantiles of a summary.
-fn build_native_query(mut names: Vec<&str>, workload: &str) -> Template {
-    names.sort_unstable();
-    names.dedup();
-    let matchers = format!(r#"{workload},quantile="""#);
-    // Google's managed Prometheus rejects a regular expression for `__name__`.
-    let terms: Vec<String> = names.iter().map(|name| format!("count({})", select_metric(name, &matchers))).collect();
+fn build_native_query(names: &BTreeSet<&str>, workload: &str) -> Template {
+    count_series(names, &format!(r#"{workload},quantile="""#))
+}
+
+/// Returns the queries for any request metric under `labels`. One query for all names would be too long to batch.
+fn build_label_queries(labels: PodLabels, from: MeasuredFrom) -> [(PodLabels, Template); 3] {
+    let [mut counters, mut histograms, mut dotted] = [const { BTreeSet::new() }; 3];
+    for row in &ROWS {
+        let native = row.counts_with_histogram().then_some(row.histogram);
+        if row.is_dotted() {
+            dotted.insert(row.counter);
+            dotted.extend(native);
+        } else {
+            counters.insert(row.counter);
+            histograms.extend(native);
+        }
+    }
+    let workload = workload_matchers(from, labels);
+    [counters, histograms, dotted].map(|names| (labels, count_series(&names, &workload)))
+}
+
+/// Returns the query that counts the series of the first metric that has any.
+///
+/// The managed services of Azure and Google reject a selector that does not name exactly one metric.
+fn count_series(names: &BTreeSet<&str>, matchers: &str) -> Template {
+    let terms: Vec<String> = names.iter().map(|name| format!("count({})", select_metric(name, matchers))).collect();
     Template::builtin(&terms.join(" or "))
 }
 
@@ -201,10 +221,25 @@ mod tests {
     }
 
     #[test]
+    fn rule_26_every_selector_of_a_search_names_one_metric() {
+        for search in PodLabels::ALL.map(Search::Wide).into_iter().chain([Search::Common]) {
+            for (_, query) in search.queries(None, MeasuredFrom::Member) {
+                let text = query.render_example();
+                for (at, _) in text.match_indices('{') {
+                    let (before, selector) = text.split_at(at);
+                    let has_name = before.ends_with(char::is_alphanumeric) || selector.starts_with(r#"{__name__=""#);
+                    assert!(has_name, "{selector}");
+                }
+            }
+        }
+    }
+
+    #[test]
     fn rule_26_search_tries_only_the_labels_that_have_series_and_then_starts_over() {
-        // The kubelet's statistics have the translated labels, but count no requests.
+        // The series with the translated labels count only probes.
         let answer = |query: &Template| {
-            let has_series = query.as_str().starts_with("count({cluster") && query.as_str().contains("k8s_pod_name");
+            let has_series =
+                query.as_str().contains("k8s_pod_name") && query.as_str().contains("count(echo_requests_total{");
             QueryResult::Values(if has_series { vec![9.0] } else { Vec::new() })
         };
         let next = |search: Search| {

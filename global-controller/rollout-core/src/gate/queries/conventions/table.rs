@@ -39,6 +39,8 @@ const GRPC_SERVER_ERRORS: &str =
     "(?i)2|4|12|13|14|15|unknown|deadline_?exceeded|unimplemented|internal|unavailable|data_?loss";
 /// The status of a call whose client has given up, as at its deadline.
 const GRPC_CANCELED: &str = "(?i)1|cancell?ed";
+/// The types of streaming calls, such as `server_stream` in `grpc_type`, and `BIDI_STREAMING` in Micrometer's `methodType`.
+const GRPC_STREAMS: &str = "(?i).*stream(ing)?";
 const GRPC_OK: &str = r#"=~"(?i)|0|ok""#;
 /// 304 confirms the client's copy, and is a success.
 const REDIRECTS: &str = "30[0-35-9]|3xx";
@@ -70,8 +72,18 @@ const DOTTED_PROBES: &str =
 const DOTTED_CALL_PROBES: &str = r#""rpc.method"!~"/?grpc.health.v1.Health/.*""#;
 const DOTTED_RPC_PROBES: &str = r#""rpc.service"!="grpc.health.v1.Health""#;
 const MICROMETER_PROBES: &str = r#"uri!~"/actuator.*|/q/(health|metrics).*|/(healthz?|livez|readyz?|metrics)""#;
+const MICROMETER_CALL_PROBES: &str = r#"service!="grpc.health.v1.Health""#;
 const GRPC_PROBES: &str = r#"grpc_service!="grpc.health.v1.Health""#;
 const DURATION: &str = "http_request_duration_seconds";
+/// The histograms that count in milliseconds, although their names have no unit.
+const IMPLICIT_MILLISECONDS: [&str; 6] = [
+    "http_server_duration",
+    "http_server_requests",
+    "http.server.duration",
+    "http.server.requests",
+    "rpc.server.duration",
+    "grpc.server.processing.duration",
+];
 
 const fn row(
     convention: MetricConvention,
@@ -90,7 +102,7 @@ const fn most_common(row: Row) -> Row {
 /// Within a convention, the first row that has series is used. A histogram comes before `http_requests_total`, which
 /// has no route in podinfo, and therefore includes probes.
 #[rustfmt::skip]
-pub(in crate::gate::queries) const ROWS: [Row; 40] = [
+pub(in crate::gate::queries) const ROWS: [Row; 48] = [
     row(Prometheus, "http_request_duration_seconds_count", DURATION, Status::Http("code"), ENDPOINT_PROBES),
     row(Prometheus, "http_request_duration_seconds_count", DURATION, Status::Http("status"), ENDPOINT_PROBES),
     row(Prometheus, "http_request_duration_seconds_count", DURATION, Status::Http("status_code"), ENDPOINT_PROBES),
@@ -115,6 +127,9 @@ pub(in crate::gate::queries) const ROWS: [Row; 40] = [
     row(OpenTelemetry, "http_server_request_duration_count", "http_server_request_duration", Status::OptionalHttp("http_response_status_code", "error_type"), OTEL_PROBES),
     row(OpenTelemetry, "http_server_duration_count", "http_server_duration", Status::OptionalHttp("http_status_code", "error_type"), OTEL_PROBES),
     most_common(row(Micrometer, "http_server_requests_seconds_count", "http_server_requests_seconds", Status::Http("status"), MICROMETER_PROBES)),
+    // Micrometer's OTLP registry counts in milliseconds. A receiver may not append the unit.
+    row(Micrometer, "http_server_requests_milliseconds_count", "http_server_requests_milliseconds", Status::Http("status"), MICROMETER_PROBES),
+    row(Micrometer, "http_server_requests_count", "http_server_requests", Status::Http("status"), MICROMETER_PROBES),
     row(Micrometer, "vertx_http_server_response_time_seconds_count", "vertx_http_server_response_time_seconds", Status::Http("code"), HTTP_PROBES),
     // java-grpc-prometheus also sets `grpc_code`, but lacks the histogram of the next row.
     row(Grpc, "grpc_server_handled_total", "grpc_server_handled_latency_seconds", Status::Grpc("code"), GRPC_PROBES),
@@ -122,7 +137,8 @@ pub(in crate::gate::queries) const ROWS: [Row; 40] = [
     row(Grpc, "grpc_server_call_duration_seconds_count", "grpc_server_call_duration_seconds", Status::Grpc("grpc_status"), r#"grpc_method!~"grpc.health.v1.Health/.*""#),
     row(Grpc, "rpc_server_call_duration_seconds_count", "rpc_server_call_duration_seconds", Status::Grpc("rpc_response_status_code"), r#"rpc_method!~"/?grpc.health.v1.Health/.*""#),
     row(Grpc, "rpc_server_duration_milliseconds_count", "rpc_server_duration_milliseconds", Status::Grpc("rpc_grpc_status_code"), r#"rpc_service!="grpc.health.v1.Health""#),
-    row(Grpc, "grpc_server_processing_duration_seconds_count", "grpc_server_processing_duration_seconds", Status::Grpc("statusCode"), r#"service!="grpc.health.v1.Health""#),
+    row(Grpc, "grpc_server_processing_duration_seconds_count", "grpc_server_processing_duration_seconds", Status::Grpc("statusCode"), MICROMETER_CALL_PROBES),
+    row(Grpc, "grpc_server_processing_duration_milliseconds_count", "grpc_server_processing_duration_milliseconds", Status::Grpc("statusCode"), MICROMETER_CALL_PROBES),
     most_common(row(Istio, "istio_requests_total", "istio_request_duration_milliseconds", Status::IstioResponse, r#"reporter="destination""#)),
     // 4191 is the admin port of the proxy.
     most_common(row(Linkerd, "response_total", "response_latency_ms", Status::LinkerdClassification, r#"direction="inbound",route_name!="probe",target_port!="4191""#)),
@@ -131,10 +147,15 @@ pub(in crate::gate::queries) const ROWS: [Row; 40] = [
     row(OpenTelemetry, "http.server.request.duration_seconds_count", "http.server.request.duration_seconds", Status::OptionalHttp("http.response.status_code", "error.type"), DOTTED_PROBES),
     row(OpenTelemetry, "http.server.duration_count", "http.server.duration", Status::OptionalHttp("http.status_code", "error.type"), DOTTED_PROBES),
     row(OpenTelemetry, "http.server.duration_milliseconds_count", "http.server.duration_milliseconds", Status::OptionalHttp("http.status_code", "error.type"), DOTTED_PROBES),
+    row(Micrometer, "http.server.requests_count", "http.server.requests", Status::Http("status"), MICROMETER_PROBES),
+    row(Micrometer, "http.server.requests_milliseconds_count", "http.server.requests_milliseconds", Status::Http("status"), MICROMETER_PROBES),
+    row(Micrometer, "http.server.requests_seconds_count", "http.server.requests_seconds", Status::Http("status"), MICROMETER_PROBES),
     row(Grpc, "rpc.server.call.duration_count", "rpc.server.call.duration", Status::Grpc("rpc.response.status_code"), DOTTED_CALL_PROBES),
     row(Grpc, "rpc.server.call.duration_seconds_count", "rpc.server.call.duration_seconds", Status::Grpc("rpc.response.status_code"), DOTTED_CALL_PROBES),
     row(Grpc, "rpc.server.duration_count", "rpc.server.duration", Status::Grpc("rpc.grpc.status_code"), DOTTED_RPC_PROBES),
     row(Grpc, "rpc.server.duration_milliseconds_count", "rpc.server.duration_milliseconds", Status::Grpc("rpc.grpc.status_code"), DOTTED_RPC_PROBES),
+    row(Grpc, "grpc.server.processing.duration_count", "grpc.server.processing.duration", Status::Grpc("statusCode"), MICROMETER_CALL_PROBES),
+    row(Grpc, "grpc.server.processing.duration_milliseconds_count", "grpc.server.processing.duration_milliseconds", Status::Grpc("statusCode"), MICROMETER_CALL_PROBES),
 ];
 
 impl Row {
@@ -145,9 +166,7 @@ impl Row {
 
     pub fn is_in_milliseconds(&self) -> bool {
         let name = self.histogram;
-        name.ends_with("_milliseconds")
-            || name.ends_with("_ms")
-            || ["http_server_duration", "http.server.duration", "rpc.server.duration"].contains(&name)
+        name.ends_with("_milliseconds") || name.ends_with("_ms") || IMPLICIT_MILLISECONDS.contains(&name)
     }
 
     /// Returns whether the row's queries need quoted label names, which Prometheus 2 rejects.
@@ -205,7 +224,11 @@ impl Status {
             Self::Grpc(_) => format!(",{label}{grpc}"),
             Self::IstioResponse if worst == Unanswered => format!(r#",{label}!~"{http}",grpc_response_status{grpc}"#),
             Self::IstioResponse => format!(r#",{label}!~"0|{http}",grpc_response_status{grpc}"#),
-            Self::LinkerdClassification if worst >= ClientError => r#",classification!="failure""#.to_owned(),
+            Self::LinkerdClassification if worst == Unanswered => r#",classification!="failure""#.to_owned(),
+            // A route can classify a 5xx status as a success.
+            Self::LinkerdClassification if worst == ClientError => {
+                format!(r#",classification!="failure",status_code!="499",grpc_status!~"{GRPC_CANCELED}""#)
+            }
             Self::LinkerdClassification => {
                 format!(r#",classification!="failure",status_code!~"{http}",grpc_status{grpc}"#)
             }
@@ -261,6 +284,8 @@ impl Status {
                 (Redirect, "status_code", REDIRECTS),
                 (ClientError, "grpc_status", "[1-9].*"),
                 (ClientError, "status_code", "[45].."),
+                (Unanswered, "status_code", "499"),
+                (Unanswered, "grpc_status", GRPC_CANCELED),
                 (ServerError, label, "failure"),
             ],
         }
@@ -272,7 +297,7 @@ impl Status {
             Self::Http(_) | Self::OptionalHttp(..) | Self::IstioResponse => {
                 format!(r#",{}!="101""#, quote_label(self.label()))
             }
-            Self::Grpc(_) => r#",grpc_type!~"(?i).*stream(ing)?""#.to_owned(),
+            Self::Grpc(_) => format!(r#",grpc_type!~"{GRPC_STREAMS}",methodType!~"{GRPC_STREAMS}""#),
             Self::LinkerdClassification => String::new(),
         };
         self.up_to(Redirect) + &streams
