@@ -20,9 +20,11 @@ spec:
   analysis:
     successRate:
       # The Service has the name of the workload. Prometheus Operator adds exported_ to both labels.
+      # nginx logs 499 if the client gives up, as it does when a release hangs. If many clients usually give up, as in
+      # long polling, leave those paths out of all three queries, or lower minimum by the usual share.
       good: |
         sum(increase(nginx_ingress_controller_requests{cluster="{{cluster}}",
-          exported_namespace="{{namespace}}", exported_service="{{workload}}", status!~"5.."}[{{window}}]))
+          exported_namespace="{{namespace}}", exported_service="{{workload}}", status!~"499|5.."}[{{window}}]))
       total: |
         sum(increase(nginx_ingress_controller_requests{cluster="{{cluster}}",
           exported_namespace="{{namespace}}", exported_service="{{workload}}"}[{{window}}]))

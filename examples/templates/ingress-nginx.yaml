@@ -1,5 +1,6 @@
-# The success rate of an Ingress in the workload's namespace. Failures are HTTP 5xx; ingress-nginx does not report gRPC
-# errors. The namespace is in the label exported_namespace if Prometheus adds its own, as it does for a ServiceMonitor.
+# The success rate of an Ingress in the workload's namespace. Failures are HTTP 5xx, and 499, which nginx logs if the
+# client gives up. If many clients usually do, lower minimum by their share. ingress-nginx does not report gRPC errors.
+# The namespace is in the label exported_namespace if Prometheus adds its own, as it does for a ServiceMonitor.
 apiVersion: rollout.example.com/v1alpha1
 kind: RolloutAnalysisTemplate
 metadata:
@@ -18,11 +19,11 @@ spec:
       sum(
         (
           (
-            nginx_ingress_controller_requests{ingress="{{args.ingress}}",status!~"5.."}
-            unless nginx_ingress_controller_requests{ingress="{{args.ingress}}",status!~"5.."} offset {{window}}
+            nginx_ingress_controller_requests{ingress="{{args.ingress}}",status!~"499|5.."}
+            unless nginx_ingress_controller_requests{ingress="{{args.ingress}}",status!~"499|5.."} offset {{window}}
             and on (job, instance) up offset {{window}} == 1
           )
-          or increase(nginx_ingress_controller_requests{ingress="{{args.ingress}}",status!~"5.."}[{{window}}])
+          or increase(nginx_ingress_controller_requests{ingress="{{args.ingress}}",status!~"499|5.."}[{{window}}])
         ) and (
           last_over_time(nginx_ingress_controller_requests{exported_namespace="{{namespace}}"}[{{window}}])
           or last_over_time(nginx_ingress_controller_requests{exported_namespace="",namespace="{{namespace}}"}[{{window}}])

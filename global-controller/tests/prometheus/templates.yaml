@@ -101,6 +101,11 @@
     series:
     - ['namespace="ingress",exported_namespace="$",status="200"', 0 1000 2000 3000]
     - ['namespace="ingress",exported_namespace="$",status="502"', 0 50 100 150]
+  - name: clients-give-up
+    verdict: Fail
+    series:
+    - ['namespace="ingress",exported_namespace="$",status="200"', 0 1000 2000 3000]
+    - ['namespace="ingress",exported_namespace="$",status="499"', 0 50 100 150]
   - name: only-errors
     verdict: Fail
     series:
