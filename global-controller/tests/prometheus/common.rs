@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use e2e::assets::{Assets, Tool};
+use e2e::progress::Progress;
 use global_controller::analysis::{QueryFailure, QueryMetrics, QueryOutput, Sources};
 use global_controller::{Credentials, Headers, ServerTls, SourceConfig};
 use server_client::Secrets;
@@ -53,6 +55,19 @@ pub async fn expect_failure(sources: &Sources, query: &str) -> QueryFailure {
         QueryOutput::Failed(failure) => failure,
         result => panic!("{query} unexpectedly succeeded: {result:?}"),
     }
+}
+
+/// Returns whether the tests run Prometheus 2, which cannot store dotted names. `make test-others` runs a later version.
+pub async fn is_prometheus_2() -> bool {
+    let assets = Assets::ensure(&[Tool::Prometheus], &Progress::stderr()).await.unwrap();
+    let version = std::process::Command::new(assets.path(Tool::Prometheus)).arg("--version").output().unwrap();
+    String::from_utf8_lossy(&[version.stdout, version.stderr].concat()).contains("version 2.")
+}
+
+/// Returns a series in the OpenMetrics format, in which a dotted name is quoted.
+pub fn format_series(name: &str, labels: &str) -> String {
+    let series = if name.contains('.') { format!("{{'{name}',{labels}}}") } else { format!("{name}{{{labels}}}") };
+    series.replace('\'', "\"")
 }
 
 /// Returns the values of a vector, sorted by labels.

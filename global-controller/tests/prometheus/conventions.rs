@@ -5,9 +5,11 @@ use std::fmt::Write as _;
 use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, QueryResult};
 use e2e::harness::TestDir;
 use global_controller::analysis::{SourceQuery, Sources, run_queries};
-use rollout_core::{Instrumentation, MEMBER_MARK, MemberPattern, Query, Template, pod_name_pattern};
+use rollout_core::{
+    Instrumentation, MEMBER_MARK, MemberPattern, PodLabels, Query, Search, SearchQuery, Template, pod_name_pattern,
+};
 
-use super::common::{config, run_query, sources, values};
+use super::common::{config, format_series, is_prometheus_2, run_query, sources, values};
 use super::outcomes::{render, run_all};
 use super::templates::{END, start_backfilled};
 
@@ -197,13 +199,7 @@ async fn rule_26_recorded_instrumentations_are_found_and_measured() {
     let sources = sources(config(prometheus.url()));
     for name in names {
         let run = async |template: &Template| evaluate(&sources, template, "StatefulSet", &name).await;
-        let mut results = Vec::new();
-        for (query, template) in rollout_core::Search::Common.queries(None, MeasuredFrom::Hub) {
-            results.push((query, QueryResult::Values(run(template).await)));
-        }
-        let found = rollout_core::Search::Common
-            .read(results.iter().map(|(query, result)| (*query, result)))
-            .unwrap_or_else(|_| panic!("nothing found for {name}"));
+        let found = discover(&sources, Search::Common, &name).await;
         let queries = found.queries(MeasuredFrom::Hub);
         let mut counts = Vec::new();
         for template in [&queries.successful, &queries.good, &queries.total] {
@@ -228,6 +224,87 @@ async fn rule_26_recorded_instrumentations_are_found_and_measured() {
         let slowdown = run(&found.slowdown_query(MeasuredFrom::Hub, 300, 200)).await[0];
         assert!((slowdown - 1.0).abs() < 0.01, "{name}: {found} slowed down by {slowdown}");
     }
+}
+
+/// Micrometer's timers as its Prometheus registry and the receivers of OTLP name them, each with its units per second.
+const MICROMETER_TIMERS: [(&str, usize); 9] = [
+    ("http_server_requests_milliseconds", 1000),
+    ("http_server_requests", 1000),
+    ("http.server.requests", 1000),
+    ("http.server.requests_milliseconds", 1000),
+    ("http.server.requests_seconds", 1),
+    ("grpc_server_processing_duration_seconds", 1),
+    ("grpc_server_processing_duration_milliseconds", 1000),
+    ("grpc.server.processing.duration", 1000),
+    ("grpc.server.processing.duration_milliseconds", 1000),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_26_micrometer_is_timed_in_seconds_and_without_streams() {
+    // The labels of a series, with its requests and their seconds per scrape.
+    let http = [("status='200',uri='/cart'", 200, 10), ("status='200',uri='/actuator/health'", 100, 1)];
+    let grpc = [
+        ("statusCode='OK',methodType='UNARY'", 200, 10),
+        ("statusCode='OK',methodType='SERVER_STREAMING'", 1, 60),
+        ("statusCode='OK',methodType='BIDI_STREAMING'", 1, 60),
+    ];
+    let has_dotted_names = !is_prometheus_2().await;
+    let timers = || MICROMETER_TIMERS.into_iter().filter(|(name, _)| has_dotted_names || !name.contains('.')).zip(0..);
+    let mut text = String::new();
+    for ((name, per_second), index) in timers() {
+        for (labels, requests, seconds) in if name.starts_with("http") { &http[..] } else { &grpc[..] } {
+            let labels = format!("cluster='east',namespace='a',pod='app{index}-0',{labels}");
+            for (part, step) in [("count", *requests), ("sum", seconds * per_second)] {
+                let series = format_series(&format!("{name}_{part}"), &labels);
+                for (scrape, at) in (1..).zip((END - 300..=END).step_by(30)) {
+                    writeln!(text, "{series} {} {at}", scrape * step).unwrap();
+                }
+            }
+        }
+    }
+    let dir = TestDir::new("micrometer").unwrap();
+    let prometheus = start_backfilled(&dir, &(text + "# EOF\n")).await;
+    let sources = sources(config(prometheus.url()));
+    for ((name, _), index) in timers() {
+        let search = if name.contains('.') { Search::Wide(PodLabels::Configured) } else { Search::Common };
+        let workload = format!("app{index}");
+        let found = discover(&sources, search, &workload).await;
+        assert_eq!(found.counter(), format!("{name}_count"));
+        let duration = evaluate(&sources, &found.queries(MeasuredFrom::Hub).duration, "StatefulSet", &workload).await;
+        assert_eq!(format!("{duration:.3?}"), "[0.050]", "{name}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_26_other_labels_are_found_only_by_request_metrics() {
+    let mut text = String::new();
+    let workloads = [("counter", "response_total", true), ("other", "process_cpu_seconds_total", false)];
+    for (name, metric, _) in workloads {
+        let labels = format!("cluster='east',kubernetes_namespace='a',kubernetes_pod_name='{name}-0'");
+        writeln!(text, "{} 1 {END}", format_series(metric, &labels)).unwrap();
+    }
+    let dir = TestDir::new("other-labels").unwrap();
+    let prometheus = start_backfilled(&dir, &(text + "# EOF\n")).await;
+    let sources = sources(config(prometheus.url()));
+    for (name, _, is_found) in workloads {
+        let mut found = Vec::new();
+        for (query, template) in Search::Wide(PodLabels::Configured).queries(None, MeasuredFrom::Hub) {
+            if query == SearchQuery::Labels(PodLabels::Kubernetes) {
+                found.extend(evaluate(&sources, template, "StatefulSet", name).await);
+            }
+        }
+        assert_eq!(!found.is_empty(), is_found, "{name}");
+    }
+}
+
+/// Returns the instrumentation that a search finds for a `StatefulSet`.
+async fn discover(sources: &Sources, search: Search, name: &str) -> Instrumentation {
+    let mut results = Vec::new();
+    for (query, template) in search.queries(None, MeasuredFrom::Hub) {
+        results.push((query, QueryResult::Values(evaluate(sources, template, "StatefulSet", name).await)));
+    }
+    let found = search.read(results.iter().map(|(query, result)| (*query, result)));
+    found.unwrap_or_else(|_| panic!("nothing found for {name}"))
 }
 
 /// Returns "GOOD of TOTAL".
