@@ -24,6 +24,7 @@ var (
 	errorRatio    = flag.Float64("error-ratio", 0, "fail this share of requests, from 0 to 1, in a seeded random order")
 	errorsAfter   = flag.Duration("errors-after", 0, "time to serve requests before --error-ratio applies")
 	errorCode     = flag.Int("error-code", http.StatusInternalServerError, "the HTTP status of a failed request")
+	hangRatio     = flag.Float64("hang-ratio", 0, "neither answer nor count this share of requests, from 0 to 1")
 	extraLatency  = flag.Duration("extra-latency", 0, "make each request take this much longer")
 	warmUp        = flag.Duration("warm-up", 0, "time after which --extra-latency ends; 0 means never")
 	noMetrics     = flag.Bool("no-metrics", false, "export no series")
@@ -120,7 +121,12 @@ func exit() {
 	os.Exit(*exitCode)
 }
 
-func serveRequest(w http.ResponseWriter, _ *http.Request) {
+func serveRequest(w http.ResponseWriter, request *http.Request) {
+	// The global generator leaves the seeded order of the errors as it is.
+	if rand.Float64() < *hangRatio {
+		<-request.Context().Done()
+		return
+	}
 	received := time.Now()
 	latency := baseLatency
 	if *warmUp == 0 || time.Since(started) < *warmUp {

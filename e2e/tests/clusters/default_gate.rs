@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use crate::common::pods::Pods;
 use crate::common::{
     EAST, V1, V2, WEST, apply, assert_contains_all, assert_only_rolled_back, checkout_states, delete_and_withdraw,
-    eventually, kubectl_on, member_kubectl, members_with, shared, status, wait_for_describe, wait_for_image,
-    wait_for_phase, wait_for_reason, wait_for_status,
+    eventually, kubectl_on, member_kubectl, members_with, shared, status, wait_for_describe, wait_for_phase,
+    wait_for_reason, wait_for_status, wait_minutes_for_phase,
 };
 
 /// Returns the README's rollout with another image. Only the pauses are shorter.
@@ -122,10 +122,10 @@ fn rule_82_releases_that_refuse_users_or_are_slow_are_rolled_back() {
 
 #[test]
 #[ignore = "make test-long"]
-fn rule_82_resume_ends_holds_for_missing_metrics_and_dropped_traffic() {
+fn rule_82_missing_metrics_hold_and_dropped_traffic_rolls_back() {
     shared::HALF_AGENTLESS.run(async |playground| {
         missing_metrics_hold_until_resumed(playground).await;
-        dropped_traffic_holds_until_resumed(playground).await;
+        dropped_traffic_rolls_back(playground).await;
     });
 }
 
@@ -157,26 +157,16 @@ async fn assert_worker_tags(playground: &Playground, tags: [&str; 2]) {
     }
 }
 
-async fn dropped_traffic_holds_until_resumed(playground: &Playground) {
+async fn dropped_traffic_rolls_back(playground: &Playground) {
     wait_for_baseline(playground).await;
+    let before = checkout_states(playground).await;
+    playground.set_traffic_rule("*/checkout:v2", Rule { rps: Some(0.0), ..Rule::NONE }).unwrap();
     let mut rollout: Value = serde_json::from_str(&whole_cluster_example(V2)).unwrap();
-    // The delay excludes the requests between the update and the moment at which the test stops the traffic.
+    // The delay excludes the last requests of the old pods.
     rollout["spec"]["analysis"] = json!({"interval": 5, "initialDelay": "10s"});
     apply(playground, &rollout.to_string()).await;
-    wait_for_image(playground, EAST, V2).await;
-    playground.set_traffic_rules(&[(EAST, Rule { rps: Some(0.0), ..Rule::NONE })]).unwrap();
-    // The drop must last two minutes.
-    wait_for("the hold", Duration::from_mins(5), || async {
-        let waiting = status(playground, "checkout").await?.waiting_on;
-        let is_held = waiting.as_ref().is_some_and(|waiting| waiting.reason.as_str() == "TrafficDropped");
-        Ok(if is_held { Ok(()) } else { Err(format!("{waiting:?}")) })
-    })
-    .await
-    .unwrap();
-    assert_eq!(members_with(playground, V2).await, [EAST]);
-
-    playground.plugin().ok(&["resume", "checkout", "--reason", "the cluster is drained"]).await.unwrap();
-    wait_for_image(playground, WEST, V2).await;
-    wait_for_phase(playground, "checkout", Phase::Succeeded).await;
-    assert_eq!(members_with(playground, V2).await, [EAST, WEST]);
+    // The drop must last three minutes.
+    wait_minutes_for_phase(playground, "checkout", Phase::RolledBack, 5).await;
+    assert_eq!(wait_for_reason(playground, "checkout", "RetryRequired").await.quarantined_revisions, []);
+    assert_only_rolled_back(playground, &before, EAST).await;
 }

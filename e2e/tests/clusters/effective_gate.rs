@@ -295,15 +295,15 @@ fn cluster_that_fails_its_catch_up_rolls_back_alone_and_alerts() {
 /// The pods still answer their probes, which are a twentieth of their requests.
 #[test]
 #[ignore = "make test-long"]
-fn rule_82_deadlock_after_three_good_minutes_holds() {
+fn rule_82_deadlock_after_three_good_minutes_is_rolled_back() {
     LONG.run(async |playground| {
         let app = App::start(playground, "deadlock").await;
         let deadlock = Rule { rps: Some(2.5), after_seconds: Some(210), ..Rule::NONE };
         playground.set_traffic_rule("*/deadlock:v2", deadlock).unwrap();
         app.release("v2", "{canary: {steps: [{setWeight: 50, pause: 6m}], soak: 15s}}", json!({"interval": 10})).await;
-        let status = app.wait_for_outcome(12, Some(Reason::TrafficDropped)).await;
-        assert_eq!(status.waiting_on.map(|waiting| waiting.reason), Some(Reason::TrafficDropped));
-        assert_eq!(app.list_tags().await, ["v2", "v1"]);
+        wait_minutes_for_phase(playground, app.name, Phase::RolledBack, 10).await;
+        assert_eq!(wait_for_reason(playground, app.name, "RetryRequired").await.quarantined_revisions, []);
+        assert_eq!(app.list_tags().await, ["v1"; 2]);
     });
 }
 

@@ -3,15 +3,19 @@
 //!
 //! The tests mostly wait for query windows to pass, so they run at the same time, each with its own workload.
 
+mod lost_requests;
 mod service;
 
+use std::time::Duration;
+
 use crds::{ActionKind, ClusterScopeRolloutStatus, Phase};
+use e2e::harness::wait_for;
 use e2e::playground::{ALL_MEMBERS, Options, Playground, Rule, fakes};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::common::shared::{Group, SharedFleet};
-use crate::common::{EAST, MARS, WEST, assert_contains_all, kubectl_on, wait_for_describe};
+use crate::common::{EAST, MARS, WEST, assert_contains_all, kubectl_on, status, wait_for_describe};
 use service::{MEMBERS, Service, reason_of};
 
 /// Enough fakes for a wave of ten. No other tests use this fleet, because they would wait minutes for their turn.
@@ -31,19 +35,16 @@ const OUTAGE_DURING_RELEASE: Rule = Rule { while_mixed: true, ..OUTAGE };
 #[ignore = "make test-long"]
 fn rule_92_hung_cluster_is_not_outvoted_by_a_later_wave() {
     RELEASES.run(async |playground| {
-        hang_first_cluster(&Service::create(playground, "hang").await, 15).await;
+        hang_first_cluster(&Service::create_with_history(playground, "hang").await, 15).await;
     });
 }
 
 /// After three minutes of usual traffic, the drop no longer comes with the update.
 #[test]
 #[ignore = "make test-long"]
-fn rule_92_cluster_that_hangs_minutes_after_its_update_holds_the_run() {
+fn rule_92_cluster_that_hangs_minutes_after_its_update_is_rolled_back() {
     RELEASES.run(async |playground| {
-        let service = Service::create(playground, "late-hang").await;
-        hang_first_cluster(&service, 240).await;
-        assert_eq!(service.wait_for_reason("TrafficDropped", 4).await.phase, Some(Phase::Holding));
-        assert_eq!(service.count_changes().await, [1, 1, 0]);
+        hang_first_cluster(&Service::create_with_history(playground, "late-hang").await, 240).await;
     });
 }
 
@@ -56,21 +57,23 @@ async fn hang_first_cluster(service: &Service<'_>, first_pause: u64) {
     ]);
     service.release("v2", &[EAST, WEST, &fakes::name(0), MARS], steps).await;
     service.wait_for_reason("Approval", first_pause / 60).await;
-    service.set_traffic(EAST, None, HANG);
+    service.set_traffic(EAST, Some("v2"), HANG);
     service.run_action("approve").await;
 
-    let is_decided = |status: &ClusterScopeRolloutStatus| {
-        let is_silent = status.waiting_on.as_ref().is_some_and(|waiting| waiting.message.contains("has no data"));
-        // The fake serves a workload only once it has observed it, so its update first waits for metrics.
-        let is_held = status.phase == Some(Phase::Holding) && reason_of(status) != "NoRequestMetrics";
-        status.step > 2 || (status.step == 2 && (is_silent || is_held))
-    };
-    let held = service.wait_for_status("to end its second pause", 3, is_decided).await;
-    assert_eq!((held.step, held.counts.assigned), (2, 3), "{held:#?}");
-    assert!(["Measurement", "TrafficDropped"].contains(&reason_of(&held)), "{held:#?}");
-    assert_contains_all(&held.waiting_on.unwrap().message, &[EAST]);
-    service.assert_tags(["v2", "v2", "v1"]).await;
-    assert_eq!(service.count_changes().await, [1, 1, 0]);
+    wait_for("the rollback of the first cluster", Duration::from_mins(8), || async {
+        let changes = service.count_changes().await;
+        assert_eq!(changes[2], 0, "the last wave has started");
+        Ok(if changes[0] >= 2 {
+            Ok(())
+        } else {
+            Err(format!("{:#?}", status(service.playground, service.name).await?))
+        })
+    })
+    .await
+    .unwrap();
+    service.pods(EAST).await.wait_for(0, "updated", |pod| pod.tag == "v2").await;
+    assert_eq!(status(service.playground, service.name).await.unwrap().quarantined_revisions, []);
+    assert_eq!(service.count_changes().await[2], 0);
 }
 
 #[test]
@@ -354,7 +357,8 @@ async fn ship_second_run(service: &Service<'_>) {
 #[ignore = "make test-long"]
 fn rule_25_fix_is_not_blamed_for_a_draining_pod_of_the_rejected_revision() {
     RELEASES.run(async |playground| {
-        let service = Service::create_edited(playground, "streams", |template| {
+        let service = Service::create_edited(playground, "streams", |deployment| {
+            let template = &mut deployment["spec"]["template"];
             template["metadata"]["labels"]["drains"] = json!("true");
             template["spec"]["terminationGracePeriodSeconds"] = json!(3600);
         })

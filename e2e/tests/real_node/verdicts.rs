@@ -17,8 +17,8 @@ enum Expected {
     Degraded,
     /// The status contains this text.
     RolledBack(&'static str),
-    /// The run waits with this reason.
-    Held(&'static str),
+    /// The only evidence is silence, so the revision is not quarantined.
+    RolledBackUntilRetry,
 }
 
 /// Defines a test for each release: its name, its flags, the requests per second, and a change to the Deployment.
@@ -37,7 +37,9 @@ releases! {
     not_found: "--error-ratio=1,--error-code=404", 5, unchanged => Expected::RolledBack("client errors");
     slow_requests: "--extra-latency=2s", 5, unchanged => Expected::RolledBack("mean-duration failed");
     slow_first_minute: "--extra-latency=4s,--warm-up=60s", 5, unchanged => Expected::SucceededAfterWarmUp;
-    no_metrics: "--no-metrics", 5, unchanged => Expected::Held("TrafficDropped");
+    hanging_requests: "--hang-ratio=1", 5, unchanged => Expected::RolledBackUntilRetry;
+    mostly_hanging_requests: "--hang-ratio=0.7", 5, unchanged => Expected::RolledBackUntilRetry;
+    no_metrics: "--no-metrics", 5, unchanged => Expected::RolledBackUntilRetry;
     crashes_every_20s: "--exit-code=2,--exit-after=20s", 5, unchanged => Expected::RolledBack("exit code 2");
     exits_at_once: "--exit-code=3", 5, without_probe => Expected::RolledBack("exit code 3");
     killed_by_liveness_probe: "--unready", 5, with_only_liveness_probe => Expected::RolledBack("crashing repeatedly");
@@ -89,7 +91,11 @@ async fn check(name: &'static str, flags: &str, rate: u32, edit: fn(&str) -> Str
         Expected::RolledBack(cause) => {
             assert_contains_all(&workload.expect_outcome(Phase::RolledBack, "v1").await, &[cause]);
         }
-        Expected::Held(reason) => drop(workload.wait_for_reason(reason).await),
+        Expected::RolledBackUntilRetry => {
+            workload.expect_outcome(Phase::RolledBack, "v1").await;
+            workload.wait_for_reason("RetryRequired").await;
+            assert_eq!(workload.wait_for_status(|_| true).await.quarantined_revisions, []);
+        }
     }
     workload.delete().await;
 }

@@ -31,6 +31,8 @@ struct Count {
     failed: f64,
     /// Fractional, like `total`.
     client_errors: f64,
+    /// Fractional, like `total`.
+    redirects: f64,
     /// The sum of the durations in seconds.
     seconds: f64,
     /// How long the pod has served.
@@ -48,7 +50,9 @@ impl Count {
             remaining -= (1.0 - random.random::<f64>()).log(success_ratio).floor() + 1.0;
             self.failed += f64::from(remaining >= 0.0);
         }
-        self.client_errors += (whole_requests - (self.failed - failed_before)) * behavior.client_error_ratio;
+        let good = whole_requests - (self.failed - failed_before);
+        self.client_errors += good * behavior.client_error_ratio;
+        self.redirects += good * (1.0 - behavior.client_error_ratio) * behavior.redirect_ratio;
         self.seconds += whole_requests * behavior.latency_seconds;
     }
 }
@@ -91,8 +95,10 @@ impl Counters {
             let labels =
                 format!(r#"cluster="{member}",namespace="{}",workload="{workload}",pod="{pod}""#, samples::NAMESPACE);
             let (total, client_errors) = (count.total.floor(), count.client_errors.floor());
-            let successful = total - count.failed - client_errors;
-            for (code, requests) in [("200", successful), ("404", client_errors), ("500", count.failed)] {
+            let redirects = count.redirects.floor();
+            let successful = total - count.failed - client_errors - redirects;
+            let by_code = [("200", successful), ("307", redirects), ("404", client_errors), ("500", count.failed)];
+            for (code, requests) in by_code {
                 if requests < 1.0 {
                     continue;
                 }
@@ -148,6 +154,14 @@ mod tests {
         let values = rendered_values(&counters);
         assert_eq!(values[..2], [10_000, 10_000]);
         assert!((900..1100).contains(&values[3]), "{values:?}");
+    }
+
+    #[test]
+    fn redirects_replace_successful_requests() {
+        let mut counters = Counters::default();
+        let rules = Rules::from([("*".to_owned(), Rule { redirect_permille: Some(250.0), ..Rule::NONE })]);
+        counters.advance(&fleet(&["v1-e0"]), &rules, Duration::from_secs(2));
+        assert_eq!(rendered_values(&counters), [75, 25]);
     }
 
     #[test]

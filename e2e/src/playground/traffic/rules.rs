@@ -39,6 +39,9 @@ pub struct Rule {
     /// means 8), or else 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_error_permille: Option<f64>,
+    /// Responses with the status 307 per 1,000 requests without any error, from 0 to 1000. Defaults to 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redirect_permille: Option<f64>,
     /// The duration of a request in milliseconds, up to an hour. Defaults to the tag's suffix (`-l200` means 200), or else 20.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latency_ms: Option<f64>,
@@ -62,6 +65,7 @@ impl Rule {
     pub const NONE: Self = Self {
         error_permille: None,
         client_error_permille: None,
+        redirect_permille: None,
         latency_ms: None,
         rps: None,
         silent: None,
@@ -106,6 +110,7 @@ pub(super) struct Behavior {
     pub(super) requests_per_second: f64,
     pub(super) success_ratio: f64,
     pub(super) client_error_ratio: f64,
+    pub(super) redirect_ratio: f64,
     pub(super) latency_seconds: f64,
     pub(super) silent: bool,
 }
@@ -115,6 +120,7 @@ impl Behavior {
         requests_per_second: REQUESTS_PER_SECOND,
         success_ratio: 1.0 - DEFAULT_ERROR_PERMILLE / 1000.0,
         client_error_ratio: 0.0,
+        redirect_ratio: 0.0,
         latency_seconds: DEFAULT_LATENCY_MS / 1000.0,
         silent: false,
     };
@@ -123,13 +129,14 @@ impl Behavior {
 /// Returns the behavior of a pod under the most specific rule that applies to it.
 pub(super) fn behavior(rules: &Rules, pod: ServingPod<'_>) -> Behavior {
     let ranked = rules.iter().filter_map(|(key, rule)| Some((pod.rank_rule(key, rule)?, *rule)));
-    let Rule { error_permille, client_error_permille, latency_ms, rps, silent, .. } =
+    let Rule { error_permille, client_error_permille, redirect_permille, latency_ms, rps, silent, .. } =
         ranked.max_by_key(|(rank, _)| *rank).map_or(Rule::NONE, |(_, rule)| rule);
     let tag = pod.tag;
     Behavior {
         requests_per_second: rps.unwrap_or(REQUESTS_PER_SECOND),
         success_ratio: 1.0 - error_permille.unwrap_or_else(|| error_permille_of(tag)) / 1000.0,
         client_error_ratio: client_error_permille.or(read_suffix(tag, "-c", 1000.0)).unwrap_or(0.0) / 1000.0,
+        redirect_ratio: redirect_permille.unwrap_or(0.0) / 1000.0,
         latency_seconds: latency_ms.or(read_suffix(tag, "-l", MAX_LATENCY_MS)).unwrap_or(DEFAULT_LATENCY_MS) / 1000.0,
         silent: silent.unwrap_or(false),
     }
@@ -190,6 +197,8 @@ fn parse(text: &str) -> Result<Rules, String> {
         check_range(rule.error_permille, 1000.0).map_err(|problem| format!("{member}.error_permille: {problem}"))?;
         check_range(rule.client_error_permille, 1000.0)
             .map_err(|problem| format!("{member}.client_error_permille: {problem}"))?;
+        check_range(rule.redirect_permille, 1000.0)
+            .map_err(|problem| format!("{member}.redirect_permille: {problem}"))?;
         check_range(rule.latency_ms, MAX_LATENCY_MS).map_err(|problem| format!("{member}.latency_ms: {problem}"))?;
     }
     Ok(rules)

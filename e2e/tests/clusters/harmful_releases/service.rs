@@ -26,7 +26,7 @@ impl<'a> Service<'a> {
         Self::create_edited(playground, name, |_| ()).await
     }
 
-    /// Like [`Self::create`], with a change to the pod template.
+    /// Like [`Self::create`], with a change to the Deployment.
     pub async fn create_edited(playground: &'a Playground, name: &'static str, edit: fn(&mut Value)) -> Self {
         let service = Self { playground, name };
         service.deploy(edit).await;
@@ -38,9 +38,8 @@ impl<'a> Service<'a> {
     pub async fn deploy(&self, edit: fn(&mut Value)) {
         let Self { playground, name } = *self;
         let mut deployment = pods::workload("Deployment", name, "v1", json!({"replicas": 3}));
-        let template = &mut deployment["spec"]["template"];
-        template["spec"]["containers"][0]["image"] = json!(samples::image(name, "v1"));
-        edit(template);
+        deployment["spec"]["template"]["spec"]["containers"][0]["image"] = json!(samples::image(name, "v1"));
+        edit(&mut deployment);
         for member in MEMBERS {
             pods::apply_objects(playground, member, std::slice::from_ref(&deployment)).await;
         }
@@ -54,6 +53,15 @@ impl<'a> Service<'a> {
             let requests = self.select_requests(member);
             self.wait_for_series(&format!("sum(increase({requests}[10m])) > 500"), 0).await;
         }
+    }
+
+    /// Like [`Self::create`], and waits for three minutes of traffic, from which the gate knows how many answers to expect.
+    pub async fn create_with_history(playground: &'a Playground, name: &'static str) -> Self {
+        let service = Self::create(playground, name).await;
+        for member in MEMBERS {
+            service.wait_for_series(&format!("{} offset 3m", service.select_requests(member)), 3).await;
+        }
+        service
     }
 
     fn workload(&self) -> WatchedWorkload<'static> {
