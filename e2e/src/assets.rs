@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 pub use axe::axe_core_script;
-pub use packages::conda_package;
+pub use packages::{conda_packages, python_packages};
 pub use published::{published_chart, published_file};
 pub use tool::Tool;
 

@@ -150,7 +150,7 @@ async fn node_feature_discovery() {
 #[tokio::test(flavor = "multi_thread")]
 async fn artifact_from_flux_cli_is_rolled_out() {
     let (dir, work) = (TestDir::new("flux-cli").unwrap(), TestDir::new("flux-cli-files").unwrap());
-    let flux = e2e::assets::conda_package("flux=2.8.8", work.path()).await.unwrap();
+    let flux = e2e::assets::conda_packages(&["flux=2.8.8"], work.path()).await.unwrap();
     let rules = json!([{"apiGroups": [""], "resources": ["configmaps"]}]);
     let fleet = start_fleet(Options::new(dir.path(), 1, 1).named(&[CANARY]).with_manifests("shop", rules)).await;
     let url = format!("{}/settings", fleet.registry().url());

@@ -7,27 +7,24 @@
 #[path = "clusters/common/mod.rs"]
 mod common;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Bytes;
 use axum::http::HeaderMap;
-use common::pods::{PodView, Pods};
+use common::applications::{self, RunningPod};
+use common::pods::PodView;
 use common::stack::{self, MEMBERS, RELEASES, Server};
 use common::{label_member, start_fleet, stop_fleet};
 use e2e::assets::{Assets, Tool};
 use e2e::harness::TestDir;
 use e2e::playground::Playground;
-use e2e::ports::Port;
-use e2e::process::{Launch, Process};
+use e2e::process::Launch;
 use e2e::progress::Progress;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
-/// The time between two requests to a workload on a member.
-const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest pause in which a pod is scraped twice at one scrape per minute.
 const SLOW_PAUSE: &str = "2m";
 
@@ -39,107 +36,65 @@ enum Application<'a> {
     Otlp(String),
 }
 
-/// The process of a ready pod.
-struct RunningPod {
-    member: &'static str,
-    pod: PodView,
-    port: Port,
-    requests: u32,
-    _process: Process,
+/// An application, and the binaries that it can have.
+struct Installed<'a> {
+    application: &'a Application<'a>,
+    assets: Assets,
 }
 
-impl Application<'_> {
-    fn start(&self, assets: &Assets, playground: &Playground, member: &'static str, pod: PodView) -> RunningPod {
-        let port = Port::reserve().unwrap();
+impl applications::Application for Installed<'_> {
+    fn launch(&self, member: &str, pod: &PodView, port: u16) -> Launch {
         let milliseconds = if pod.tag.ends_with("-l100") { 100 } else { 20 };
-        let launch = match self {
-            Self::Podinfo(..) => Launch::new(assets.path(Tool::Podinfo))
+        let launch = match self.application {
+            Application::Podinfo(..) => Launch::new(self.assets.path(Tool::Podinfo))
                 .args(["--host=127.0.0.1", "--level=error", "--random-delay", "--random-delay-unit=ms"])
-                .arg(format!("--port={}", port.number()))
+                .arg(format!("--port={port}"))
                 .args([
                     format!("--random-delay-min={milliseconds}"),
                     format!("--random-delay-max={}", milliseconds + 1),
                 ]),
-            Self::Otlp(endpoint) => {
-                let PodView { name, app, .. } = &pod;
+            Application::Otlp(endpoint) => {
+                let PodView { name, app, .. } = pod;
                 let attributes = format!(
                     "service.name={app},service.instance.id={member}.{name},k8s.cluster.name={member},k8s.namespace.name=shop,k8s.pod.name={name}"
                 );
-                Launch::new(assets.path(Tool::OtlpApp))
-                    .args([format!("127.0.0.1:{}", port.number()), format!("{milliseconds}ms")])
+                Launch::new(self.assets.path(Tool::OtlpApp))
+                    .args([format!("127.0.0.1:{port}"), format!("{milliseconds}ms")])
                     .env("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", endpoint)
                     .env("OTEL_RESOURCE_ATTRIBUTES", &attributes)
             }
         };
-        let process =
-            Process::start(&launch.env("GOMAXPROCS", "1"), &playground.dir().join("applications.log")).unwrap();
-        RunningPod { member, pod, port, requests: 0, _process: process }
+        launch.env("GOMAXPROCS", "1")
     }
 
-    /// Runs a process for each ready pod, and sends requests to each workload's pods in turn. Never returns.
-    async fn serve(&self, playground: &Playground) {
-        let assets = Assets::ensure(&[Tool::Podinfo, Tool::OtlpApp], &Progress::stderr()).await.unwrap();
-        let client = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(5)).build().unwrap();
-        let running = parking_lot::Mutex::new(BTreeMap::<String, RunningPod>::new());
-        let follow_pods = async {
-            loop {
-                for member in MEMBERS {
-                    let Ok(pods) = Pods::select(playground, member, "temporary=true").await.list().await else {
-                        continue;
-                    };
-                    let mut running = running.lock();
-                    running.retain(|uid, one| one.member != member || pods.iter().any(|pod| pod.uid == *uid));
-                    for pod in pods.into_iter().filter(PodView::is_ready) {
-                        running.entry(pod.uid.clone()).or_insert_with(|| self.start(&assets, playground, member, pod));
-                    }
-                    self.announce(running.values());
-                }
-                tokio::time::sleep(Duration::from_secs(2)).await;
-            }
-        };
-        let send_requests = async {
-            let mut ticks = tokio::time::interval(REQUEST_INTERVAL);
-            for turn in 0_usize.. {
-                ticks.tick().await;
-                let mut running = running.lock();
-                let mut workloads: BTreeMap<_, Vec<&mut RunningPod>> = BTreeMap::new();
-                for one in running.values_mut() {
-                    workloads.entry((one.member, one.pod.app.clone())).or_default().push(one);
-                }
-                for mut pods in workloads.into_values() {
-                    let one = pods.swap_remove(turn % pods.len());
-                    one.requests += 1;
-                    let code = if one.pod.tag.ends_with("-e50") && one.requests.is_multiple_of(20) { 500 } else { 200 };
-                    tokio::spawn(client.get(format!("http://127.0.0.1:{}/status/{code}", one.port.number())).send());
-                }
-            }
-        };
-        tokio::join!(follow_pods, send_requests);
-    }
-
-    fn announce<'p>(&self, running: impl Iterator<Item = &'p RunningPod>) {
-        let Self::Podinfo(server, labels_of) = self else { return };
-        let to_target = |one: &RunningPod| {
+    fn announce(&self, running: &[&RunningPod]) {
+        let Application::Podinfo(server, labels_of) = self.application else { return };
+        let to_target = |one: &&RunningPod| {
             let mut labels = labels_of(one.member);
             labels["namespace"] = json!("shop");
             labels["pod"] = json!(one.pod.name);
-            (format!("127.0.0.1:{}", one.port.number()), labels)
+            (one.address(), labels)
         };
-        server.set_targets(&running.map(to_target).collect::<Vec<_>>());
+        server.set_targets(&running.iter().map(to_target).collect::<Vec<_>>());
     }
 
+    fn choose_path(&self, running: &RunningPod) -> &'static str {
+        let fails = running.pod.tag.ends_with("-e50") && running.requests.is_multiple_of(20);
+        if fails { "/status/500" } else { "/status/200" }
+    }
+}
+
+impl Application<'_> {
     /// Runs the releases, once the plan of the good one says each of the `expected` texts.
     async fn assert_verdicts(&self, playground: &Playground, pause: &str, expected: &[&str]) {
+        let assets = Assets::ensure(&[Tool::Podinfo, Tool::OtlpApp], &Progress::stderr()).await.unwrap();
         stack::create_workloads(playground, &RELEASES).await;
         let releases = async {
             stack::wait_for_plan(playground, &stack::adapt(stack::readme_example(), RELEASES[0], pause), expected)
                 .await;
             stack::assert_readme_verdicts(playground, pause).await;
         };
-        tokio::select! {
-            () = self.serve(playground) => {}
-            () = releases => {}
-        }
+        applications::serve_during(&Installed { application: self, assets }, playground, releases).await;
     }
 }
 

@@ -71,10 +71,21 @@ pub(super) fn package_names(tools: &[Tool]) -> Vec<String> {
     package_names
 }
 
-/// Extracts a conda-forge package, such as `flux=2.8.8`, into `target` and returns the directory of its binaries.
-pub async fn conda_package(package: &str, target: &Path) -> Result<PathBuf> {
+/// Extracts conda-forge packages, such as `flux=2.8.8`, into `target` and returns the directory of their binaries.
+///
+/// Dependencies are left out, so `packages` must include the libraries that the binaries load.
+pub async fn conda_packages(packages: &[&str], target: &Path) -> Result<PathBuf> {
     let client = Registry::CondaForge.package_manager().context("micromamba, mamba or conda must be on the PATH")?;
-    unpack_conda_forge(client, &[package], target).await
+    unpack_conda_forge(client, packages, target).await
+}
+
+/// Extracts the wheels that a `requirements.txt` lists into `target`, and returns the value for `PYTHONPATH`.
+pub async fn python_packages(requirements: &Path, target: &Path) -> Result<PathBuf> {
+    // Without source packages, no code runs during the download.
+    let install = ["-m", "pip", "install", "--quiet", "--no-cache-dir", "--only-binary=:all:", "--target=python"];
+    let requirements = format!("--requirement={}", requirements.display());
+    run_command("python3", &[&install[..], &[&requirements]].concat(), target).await.context("failed to run pip")?;
+    Ok(target.join("python"))
 }
 
 /// Extracts Debian packages and returns the directory that contains their binaries.

@@ -4,6 +4,7 @@
 
 pub mod accounts;
 pub mod agent_token;
+pub mod applications;
 pub mod browser;
 pub mod canary;
 pub mod controllers;
