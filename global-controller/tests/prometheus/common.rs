@@ -64,7 +64,7 @@ pub async fn is_prometheus_2() -> bool {
     String::from_utf8_lossy(&[version.stdout, version.stderr].concat()).contains("version 2.")
 }
 
-/// Returns a series in the OpenMetrics format, in which a dotted name is quoted.
+/// Returns a series as promtool reads it. A dotted name is quoted.
 pub fn format_series(name: &str, labels: &str) -> String {
     let series = if name.contains('.') { format!("{{'{name}',{labels}}}") } else { format!("{name}{{{labels}}}") };
     series.replace('\'', "\"")
