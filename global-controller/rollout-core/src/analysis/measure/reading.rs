@@ -3,8 +3,10 @@
 use crds::Verdict;
 
 use super::excuses::Excuse;
-use crate::gate::baseline::{BaselinePeriod, DurationMeasurement, Responses};
+use crate::gate::baseline::{BaselinePeriod, DurationMeasurement};
 use crate::gate::finding::Finding;
+use crate::gate::shortfall::OtherCause;
+use crate::gate::traffic::Responses;
 use crate::gate::{Condition, Instrumentation, RateLimits, Requests};
 
 /// The fewest requests that make a baseline, or a passing finding.
@@ -64,9 +66,18 @@ pub(crate) struct RateReading {
     /// What the check for gross faults has found, if it decides a quiet canary.
     pub quiet: Option<QuietReading>,
     /// Set if a whole window has no request, although some are expected.
-    pub silence: Option<Finding>,
+    pub silence: Option<Silence>,
     /// Set if the successful requests are fewer than usual, or unknown.
     pub traffic: Option<TrafficReading>,
+}
+
+/// A window without the expected requests.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Silence {
+    pub finding: Finding,
+    /// The number of requests that were expected in these `seconds`.
+    pub expected: f64,
+    pub seconds: i64,
 }
 
 /// How the requests that a test remembers relate to the minimum.
@@ -149,6 +160,18 @@ pub(crate) struct Shortfall {
     /// The successful requests per second that the measured pods should get.
     pub usual_rate: f64,
     pub has_new_client_errors: bool,
+    /// Whether most of those are redirects.
+    pub is_redirected: bool,
+    pub other_cause: Option<OtherCause>,
+    /// Set for a canary.
+    pub whole: Option<WholeWorkload>,
+}
+
+/// The requests per second to the canary and the old pods together.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct WholeWorkload {
+    pub rate: f64,
+    pub usual_rate: f64,
 }
 
 /// One measurement of the mean duration (rule 82).
@@ -277,7 +300,7 @@ impl RateReading {
             (_, Margin::Near) => Finding::Undecided,
             (_, Margin::Within) => Finding::Passing,
         };
-        let finding = self.silence.unwrap_or(of_errors);
+        let finding = self.silence.map_or(of_errors, |silence| silence.finding);
         self.traffic.as_ref().map_or(finding, |traffic| finding.max(traffic.finding))
     }
 
