@@ -97,7 +97,7 @@ pub(crate) struct FleetTraffic {
     gained_rate: f64,
     /// The number of other clusters for each one in the sample.
     scale: f64,
-    /// Whether the series have vanished on a cluster that had them with the revision, or never got it.
+    /// Whether the series have vanished on a cluster that had them with the revision.
     pub has_gap: bool,
 }
 
@@ -107,21 +107,22 @@ impl Default for FleetTraffic {
     }
 }
 
-/// The answers per second of an unchanged cluster.
+/// The answers per second of another cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerRates {
     pub latest: f64,
     pub usual: f64,
-    /// Those before the run's first update.
+    /// Those of its baseline.
     pub baseline: f64,
 }
 
 impl FleetTraffic {
-    /// Sums up a sample of the `others`.
-    pub fn of_sample(sample: &[PeerRates], others: usize, has_gap: bool) -> Self {
+    /// Sums up those of the `others` that are measured. The updated ones may hang too, so they show no trend.
+    pub fn of_peers(unchanged: &[PeerRates], updated: &[PeerRates], others: usize, has_gap: bool) -> Self {
+        let sample = [unchanged, updated].concat();
         let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
         let sum = |rate: fn(&PeerRates) -> f64| sample.iter().map(rate).sum::<f64>();
-        let trend = median(sample.iter().map(|peer| peer.latest / peer.usual).collect());
+        let trend = median(unchanged.iter().map(|peer| peer.latest / peer.usual).collect());
         // A drain during a pod canary shows only after the promotion, when the others are already used to their gain.
         let earlier = sum(|peer| peer.usual).min(sum(|peer| peer.baseline));
         let gain = sum(|peer| peer.latest) - earlier;

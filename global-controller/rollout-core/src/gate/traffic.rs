@@ -127,9 +127,9 @@ pub(crate) struct TrafficTest {
     /// What other clusters have shown since the collapse began. They soon take their new traffic for the usual one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub other_cause: Option<OtherCause>,
-    /// The answers per second in the latest window.
-    #[serde(skip_serializing_if = "crate::common::is_default")]
-    pub latest_rate: f64,
+    /// The answers per second in the latest window, if that was a full one. A shorter one may lack the scrapes of some pods.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub latest_rate: Option<f64>,
 }
 
 /// Which losses of traffic count on a member, besides a collapse that comes with the update.
@@ -202,7 +202,6 @@ impl TrafficTest {
         let is_refusing = is_refusing_most || (has_lost_some && are_replacing);
         let least_share = if is_refusing_most && !self.has_served { REFUSED_SHARE } else { COLLAPSED_SHARE };
         let answered = window.answered();
-        self.latest_rate = answered / window.seconds;
         // Load balancing gives a canary any share, and one that has renamed its metrics lowers those of its workload.
         let is_short = pods == ObservedPods::Same && self.is_short(window, baseline, strictness);
         let has_collapsed = answered < least_share * expected || has_lost_some || is_short;

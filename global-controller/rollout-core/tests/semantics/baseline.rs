@@ -145,7 +145,7 @@ fn rule_82_client_errors_roll_back_beside_probes_and_if_only_a_sidecar_counts_th
 
 #[test]
 fn rule_82_traffic_that_began_a_minute_before_the_update_is_the_usual_traffic() {
-    for (client_errors, reason, tags) in [(0.0, "TrafficDropped", "v2 v1 v1 v1"), (45.0, "Quarantined", UNCHANGED)] {
+    for (client_errors, reason, tags) in [(0.0, "RetryRequired", UNCHANGED), (45.0, "Quarantined", UNCHANGED)] {
         let mut sim = Simulation::with_targets(&["m1", "m2", "m3", "m4"], README_STEPS);
         sim.start_service(|pods| if pods.elapsed < 540 { Load::default() } else { usual() });
         sim.serve(330, release(usual(), Load::new(5.0, 100.0).with_client_errors(client_errors)));
@@ -257,6 +257,7 @@ fn rule_82_accepting_a_drained_cluster_does_not_accept_a_slowdown() {
     let load = |pods: Pods<'_>| match (pods.member, pods.tag) {
         ("m2", "v2") => Load::default(),
         ("m1", "v2") if pods.age >= 300 => Load::new(50.0, 1000.0),
+        ("m3", "v1") if pods.elapsed >= 900 => usual().times(2.0),
         _ => usual(),
     };
     sim.serve(450, load);
@@ -349,10 +350,12 @@ fn rule_82_traffic_that_falls_before_the_update_does_not_hold() {
 }
 
 #[test]
-fn rule_82_traffic_that_collapses_with_the_update_holds_each_wave_until_resumed() {
-    for per_second in [0.0, 2.0] {
-        let mut sim = rollout(usual());
-        let load = release(usual(), Load::new(per_second, 100.0));
+fn rule_82_thin_traffic_that_collapses_with_the_update_holds_each_wave_until_resumed() {
+    let thin = Load::new(0.75, 100.0);
+    for per_second in [0.0, 0.1] {
+        let mut sim = rollout(thin);
+        sim.edit(|spec| spec.analysis = Some("{successRate: {minRequests: 10}}".to_owned()));
+        let load = release(thin, Load::new(per_second, 100.0));
         for tags in ["v2 v1 v1 v1", "v2 v2 v1 v1", UPDATED] {
             sim.serve(420, load);
             sim.assert_fleet("TrafficDropped", tags);

@@ -87,8 +87,21 @@ fn rule_35_late_member_only_holds_with_manual_rollback() {
 }
 
 #[test]
-fn rule_35_late_member_that_hangs_holds_until_it_is_cordoned() {
+fn rule_35_late_member_that_hangs_is_rolled_back() {
     let load = on_late_member(Load::default());
+    let mut sim = succeeded(|_| (), load);
+    sim.join("prod3");
+    sim.serve(360, load);
+    assert_eq!((sim.reason(), sim.count_running("v2")), ("CatchUpHeld", sim.agents.len() - 1));
+}
+
+#[test]
+fn rule_35_late_member_whose_thin_traffic_stops_holds_until_it_is_cordoned() {
+    let load = |pods: Pods<'_>| match (pods.member, pods.tag) {
+        ("prod3", "v2") => Load::default(),
+        ("prod3", _) => Load::new(0.7, 20.0),
+        _ => healthy(pods),
+    };
     let mut sim = succeeded(|_| (), load);
     sim.join("prod3");
     sim.serve(360, load);

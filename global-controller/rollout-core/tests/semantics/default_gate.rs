@@ -25,7 +25,7 @@ fn with_objects(objects: &[&str]) -> Simulation {
 
 /// Returns the results for a workload that has no series now, and served this many requests in the last day.
 fn silent_after(requests: f64) -> Vec<QueryResult> {
-    [no_series(), single_value(requests)].concat()
+    [no_series(), vec![QueryResult::Values(vec![])], single_value(requests)].concat()
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn rule_26_each_workload_that_serves_requests_is_judged_separately() {
         (of_thousand(1000.0), silent_after(0.0), "done"),
         (of_thousand(1000.0), silent_after(5000.0), "GateNoData"),
         (of_thousand(1000.0), of_thousand(900.0), "MemberRetry"),
-        (of_thousand(1000.0), [3.0, 3.0, 5000.0].map(single_value).concat(), "done"),
+        (of_thousand(1000.0), [3.0, 3.0, 3.0, 5000.0].map(single_value).concat(), "done"),
         (silent_after(0.0), silent_after(0.0), "GateNoData"),
     ] {
         let mut sim = with_objects(&["apps/v1 Deployment web", "apps/v1 StatefulSet cache", "v1 Service web"]);

@@ -246,5 +246,5 @@ fn rule_96_stored_run_keeps_its_gate_and_the_next_run_gets_the_default_gate() {
 fn rule_82_deadlock_that_answers_its_probes_does_not_pass() {
     let load = |pods: Pods<'_>| if pods.tag == "v2" && pods.age > 330 { Load::new(0.5, 1.0) } else { healthy(pods) };
     let steps = "[{setWeight: 50, pause: 5m}, {setWeight: 50, pause: 5m}]";
-    release(rollout(steps, None), load).assert_fleet("TrafficDropped", "v2 v1");
+    release(rollout(steps, None), load).assert_fleet("RetryRequired", "v1 v1");
 }

@@ -85,7 +85,7 @@ fn rule_82_hang_of_thin_or_erratic_traffic_only_holds() {
     let erratic = |elapsed: i64| usual().times(if elapsed / 120 % 3 == 0 { 0.3 } else { 2.0 });
     for before in [&thin as &dyn Fn(i64) -> Load, &erratic] {
         let mut sim = rollout(WAVES, |pods| before(pods.elapsed));
-        sim.serve(900, |pods| if pods.tag == "v1" { before(0) } else { Load::default() });
+        sim.serve(900, |pods| if pods.tag == "v1" { before(599) } else { Load::default() });
         sim.assert_fleet("TrafficDropped", FIRST_UPDATED);
     }
 }

@@ -103,7 +103,7 @@ fn half_updated() -> Simulation {
 #[test]
 fn one_silent_cluster_puts_a_run_at_risk_and_so_does_a_source_without_data() {
     let mut sim = half_updated();
-    sim.serve(150, |pods| if pods.member == "m07" { Load::default() } else { calm(pods) });
+    sim.serve(120, |pods| if pods.member == "m07" { Load::default() } else { calm(pods) });
     let Some(Outlook::Metric { message, .. } | Outlook::NoData { message, .. }) = outlook(&sim) else {
         panic!("{:?}", outlook(&sim))
     };

@@ -69,11 +69,11 @@ fn good_release_passes_at_the_end_of_its_pause() {
 }
 
 #[test]
-fn errors_and_slowness_roll_back_and_a_hang_holds() {
+fn errors_slowness_and_a_hang_roll_back() {
     let (errors, seconds) = judge_afterward(on_new_pods(|load| load.failing(0.2)));
     assert!(matches!(errors, Judgment::RollBack(_)) && seconds <= 60, "{errors:?} after {seconds}s");
     let (slowness, _) = judge_afterward(on_new_pods(|_| Load::new(20.0, 500.0)));
     assert!(matches!(&slowness, Judgment::RollBack(evidence) if evidence.contains("baseline 100ms")), "{slowness:?}");
     let (hang, _) = judge_afterward(on_new_pods(|_| Load::default()));
-    assert!(matches!(hang, Judgment::Hold(_)), "{hang:?}");
+    assert!(matches!(&hang, Judgment::RollBack(evidence) if evidence.contains("0 successful requests")), "{hang:?}");
 }

@@ -338,14 +338,14 @@ fn rule_90_canary_without_traffic_holds_and_resume_waives_only_the_canary() {
     for (load, reason, pods) in [
         (usual(), "done", "v2 v2"),
         (usual().failing(0.03), "Quarantined", "v1 v1"),
-        (Load::default(), "TrafficDropped", "v2 v1"),
+        (Load::default(), "RetryRequired", "v1 v1"),
     ] {
         let mut sim = serving();
-        sim.serve(900, on_new_pods(Load::default()));
+        sim.serve(900, |pods| usual().bypassing_canary(pods));
         assert_pods(&sim, "PodCanaryNoTraffic", CANARY);
         sim.apply_action(ActionKind::Resume, "v2");
         if !has_no_canary(&sim) {
-            sim.serve_until(60, has_no_canary, on_new_pods(Load::default()));
+            sim.serve_until(60, has_no_canary, |pods| usual().bypassing_canary(pods));
         }
         assert_pods(&sim, "Pause", "v2 v1");
         sim.serve(900, on_new_pods(load));

@@ -36,7 +36,7 @@ fn release(rollout: &Rollout, symptom: Symptom, reach: Reach, course: Course) ->
 fn rule_92_canary_that_hangs_late_is_not_outvoted() {
     let outcome =
         release(&rollout(6, Steps::WithoutPodStep, 300), Symptom::HANG, Reach::NewPods(0..6), Course::After(360));
-    assert_eq!((outcome.ending, outcome.clusters_reached, outcome.needs_person), (Ending::Held, 3, true));
+    assert_eq!((outcome.ending, outcome.clusters_reached, outcome.is_quarantined), (Ending::Rejected, 3, false));
 }
 
 #[test]
@@ -168,8 +168,12 @@ fn rule_95_late_samples_roll_back_a_bad_canary() {
 #[test]
 fn rule_95_hang_is_not_taken_for_late_samples() {
     for (ingestion, is_pushed) in late_ingestions().into_iter().flat_map(|one| [(one.clone(), false), (one, true)]) {
-        let outcome = release_late(&Ingestion { is_pushed, ..ingestion }, Some(Symptom::HANG));
-        assert_eq!((outcome.ending, outcome.clusters_reached, outcome.needs_person), (Ending::Held, 1, true));
+        let outcome = release_late(&Ingestion { is_pushed, ..ingestion.clone() }, Some(Symptom::HANG));
+        assert_eq!(
+            (outcome.ending, outcome.clusters_reached, outcome.needs_person),
+            (Ending::Rejected, 1, true),
+            "{ingestion:?} {is_pushed}"
+        );
     }
 }
 

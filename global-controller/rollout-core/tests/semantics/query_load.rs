@@ -67,6 +67,6 @@ fn preflight_counts_the_requests_of_each_period_once() {
     let plan = preview(&sim.state, rollout, &inputs);
     let requests = PlanPreflight::of(&plan, &sim.state, rollout, &inputs).unwrap().requests(&Evidence::default());
     let is_discovery = |query: &&Query| query.text.starts_with("floor(") || query.text.starts_with("count(");
-    assert_eq!(count(queries_of(&requests).filter(|query| !is_discovery(query))), (8, 21));
-    assert_eq!(count(queries_of(&requests).filter(is_discovery)), (7, 75));
+    assert_eq!(count(queries_of(&requests).filter(|query| !is_discovery(query))), (9, 23));
+    assert_eq!(count(queries_of(&requests).filter(is_discovery)), (7, 84));
 }

@@ -61,10 +61,12 @@ fn report_templates(sim: &mut Simulation, member: &str, templates: &[&str]) {
 #[test]
 fn rule_25_updated_cluster_is_measured_by_the_pods_of_its_revision() {
     let mut sim = measuring(4, Spec::selecting(ONE_CLUSTER));
-    assert_eq!(own_selections(&sim, "success-rate"), ["v2"]);
+    assert_eq!(own_selections(&sim, "mean-duration"), ["v2"]);
+    // The requests that the draining pods still answer are not missing.
+    assert_eq!(own_selections(&sim, "success-rate"), ["all", "v2"]);
     assert_eq!(selections(&sim, "success-rate:(unchanged-1)", "m04"), ["all"]);
     report_templates(&mut sim, "m01", &["v2", "restarted"]);
-    assert_eq!(own_selections(&sim, "success-rate"), ["v2+restarted"]);
+    assert_eq!(own_selections(&sim, "success-rate"), ["all", "v2+restarted"]);
 }
 
 #[test]
@@ -95,7 +97,7 @@ fn rule_25_whole_workload_beside_a_canary_is_its_new_and_old_pods() {
     assert_eq!(own_selections(&sim, "success-rate:canary"), ["v1", "v2"]);
     sim.serve_until(600, |sim| sim.agents["m01"].held.is_none(), load);
     sim.serve_ticks(3, load);
-    assert_eq!(own_selections(&sim, "success-rate"), ["v2"]);
+    assert_eq!(own_selections(&sim, "success-rate"), ["all", "v2"]);
 }
 
 #[test]

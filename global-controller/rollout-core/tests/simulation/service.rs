@@ -57,6 +57,11 @@ impl Load {
         Self { redirects: self.redirects + share * (self.successful() - self.redirects), ..self }
     }
 
+    /// Returns what `pods` get of this load if all clients keep their connections to the old pods beside a canary.
+    pub fn bypassing_canary(self, pods: Pods<'_>) -> Self {
+        self.times(if pods.tag == pods.newest_tag && pods.share < 1.0 { 0.0 } else { 1.0 / pods.share })
+    }
+
     pub fn times(self, factor: f64) -> Self {
         Self::default().combine(self, factor)
     }
@@ -160,7 +165,7 @@ impl Service {
     /// Evaluates a built-in query for the time `at`, with the samples that have arrived by `now`. Returns `None` for any other.
     pub fn evaluate(&self, query: &str, at: Timestamp, now: Timestamp) -> Option<QueryResult> {
         // The workload has no series under other names.
-        if query.starts_with("count({") || query.contains("__name__") || query.contains("max(max_over_time(") {
+        if query.contains("__name__") || query.contains("max(max_over_time(") {
             return Some(QueryResult::Values(Vec::new()));
         }
         let (member, _) = query.split_once("cluster=\"")?.1.split_once('"')?;

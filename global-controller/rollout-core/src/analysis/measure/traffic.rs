@@ -80,6 +80,7 @@ pub(super) fn read_traffic(
     let new_seconds = responses.seconds.min(f64::from(metric.schedule.interval_seconds));
     let strictness = find_strictness(measurement);
     history.traffic.observe(responses, new_seconds, baseline, context.pods, strictness);
+    history.traffic.latest_rate = has_full_window.then(|| responses.answered_by_all() / responses.seconds);
     // A few long-lived connections may be all that a quiet service has. Client errors still count.
     if context.is_quiet && context.scope == PodScope::Canary && responses.client_errors <= responses.successful {
         history.traffic.finding = TrafficFinding::Usual;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::cancel::add_cancellations;
+use super::missing_answers::{Fleet, list_fleet_traffic};
 use super::request::DueMeasurements;
 use super::schedule::add_series;
 use super::{late_members, preflight, recheck, unchanged};
@@ -58,9 +59,13 @@ fn add_gates(run: &Run, state: &RolloutState, inputs: &Inputs, in_use: &mut InUs
     }
     let sample = UnchangedSample::of(run, state, inputs);
     for active in &stages {
+        let updated = list_series(active, state, inputs);
+        let updating = list_updating_series(active, state, inputs);
+        let traffic = list_fleet_traffic(updated.iter().chain(&updating), &sample);
+        let fleet = Fleet { unchanged: &sample.members, traffic };
         // Clusters that may be down must not change how the others are judged, so the sets are measured apart.
-        for list in [list_series, list_updating_series, list_unreachable_series] {
-            add_series(active, list(active, state, inputs), &sample, state, inputs, &mut in_use.series, due);
+        for all_series in [updated, updating, list_unreachable_series(active, state, inputs)] {
+            add_series(active, all_series, &fleet, state, inputs, &mut in_use.series, due);
         }
     }
     in_use.series.extend(unchanged::add_due(&sample, due).into_iter().map(|key| (key, run.analysis_id())));

@@ -4,39 +4,52 @@ use std::collections::BTreeMap;
 
 use crate::analysis::series::run::{AnalysisRun, round_window};
 use crate::analysis::series::state::{PodScope, Series};
-use crate::analysis::series::unchanged::{UnchangedSample, UnchangedSeries};
-use crate::common::Timestamp;
-use crate::gate::SeriesName;
-use crate::gate::baseline::BASELINE_SECONDS;
+use crate::analysis::series::unchanged::UnchangedSample;
+use crate::common::{MemberName, Timestamp};
+use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod};
 use crate::gate::shortfall::{FleetTraffic, PeerRates};
 use crate::gate::traffic::{TrafficFinding, TrafficTest};
+use crate::gate::{Sample, SeriesName};
 use crate::model::Inputs;
 use crate::model::run::subject::Subject;
 
-/// Returns the traffic of the other clusters, for each workload that lacks answers in one of the series.
-pub(super) fn list_fleet_traffic(
-    all_series: &[Series<'_>],
+/// The clusters that the series of a stage are compared with.
+pub(super) struct Fleet<'a> {
+    /// Some members without the revision.
+    pub unchanged: &'a [&'a MemberName],
+    /// The result of [`list_fleet_traffic`].
+    pub traffic: BTreeMap<SeriesName, FleetTraffic>,
+}
+
+/// Returns the traffic of the other clusters, for each workload that lacks answers in one of the `updated` series.
+pub(super) fn list_fleet_traffic<'s, 'a: 's>(
+    updated: impl Iterator<Item = &'s Series<'a>> + Clone,
     sample: &UnchangedSample<'_>,
 ) -> BTreeMap<SeriesName, FleetTraffic> {
     let mut gaps: BTreeMap<SeriesName, bool> = BTreeMap::new();
-    for series in all_series {
+    for series in updated.clone() {
         if let Some(traffic) = find_shortfall(series) {
             *gaps.entry(series.rate_series()).or_default() |= traffic.has_gap && traffic.has_served;
         }
     }
     let sum_up = |(name, has_gap): (SeriesName, bool)| {
         let unchanged = sample.members.iter().flat_map(|member| sample.list_series(member));
-        let rates: Vec<_> = unchanged.filter(|one| one.key.name == name).filter_map(|one| find_rates(&one)).collect();
-        let fleet = FleetTraffic::of_sample(&rates, sample.state.plan.len().saturating_sub(1), has_gap);
+        let unchanged = unchanged.filter(|one| one.key.name == name);
+        let unchanged: Vec<_> = unchanged.filter_map(|one| find_rates(one.latest?, one.baseline.period?)).collect();
+        let is_peer = |one: &&Series<'_>| one.key.name == name && !one.key.is_canary && find_shortfall(one).is_none();
+        let updated: Vec<_> =
+            updated.clone().filter(is_peer).filter_map(|one| find_rates(one.latest?, one.baseline?)).collect();
+        let others = sample.state.plan.len().saturating_sub(1);
+        let fleet = FleetTraffic::of_peers(&unchanged, &updated, others, has_gap);
         (name, fleet)
     };
     gaps.into_iter().map(sum_up).collect()
 }
 
-fn find_rates(series: &UnchangedSeries<'_>) -> Option<PeerRates> {
-    let traffic = series.latest?.history.traffic;
-    let baseline = series.baseline.period?.successful_rate;
-    (traffic.usual_rate > 0.0).then_some(PeerRates { latest: traffic.latest_rate, usual: traffic.usual_rate, baseline })
+fn find_rates(latest: &Sample, baseline: BaselinePeriod) -> Option<PeerRates> {
+    let TrafficTest { latest_rate, usual_rate, .. } = latest.history.traffic;
+    let latest = latest_rate.filter(|_| usual_rate > 0.0)?;
+    Some(PeerRates { latest, usual: usual_rate, baseline: baseline.successful_rate })
 }
 
 /// Returns the test of a series that lacked answers in its last measurement.
@@ -67,7 +80,7 @@ pub(super) fn may_fail_by_silence(
 pub(super) fn find_all_pods_range(series: &Series<'_>, window: i64, at: Timestamp) -> Option<i64> {
     if series.scope != PodScope::Canary {
         // Pods that drain slowly keep their clients.
-        return series.pods.is_some().then_some(window);
+        return (series.scope == PodScope::Updated && series.pods.is_some()).then_some(window);
     }
     // One pod's share is small, so it takes all the time since the canary fell silent to show whether that is missing.
     let silence = find_shortfall(series)?.missing_for() + series.metric.schedule.rate_window();

@@ -30,8 +30,8 @@ pub(super) fn add_due(run: &Run, state: &RolloutState, inputs: &Inputs, due: &mu
     let scope =
         QueryScope { rollout: &state.header.name, member: Some(member), pods: None, window_seconds, gate: Some(gate) };
     // The damage may also be client errors, or requests that hang.
-    let NamedTemplates { names, templates } = NamedTemplates::of_requests(metric, discovery, Span::Window)
-        .and_successful(metric, discovery);
+    let NamedTemplates { names, templates } =
+        NamedTemplates::of_requests(metric, discovery, Span::Window).and_successful(metric, discovery);
     let Ok(queries) = run.render_series(metric, workload.as_ref(), &templates, scope, inputs) else { return };
     let context = SeriesContext {
         discovery,

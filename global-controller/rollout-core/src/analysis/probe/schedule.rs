@@ -6,13 +6,12 @@ use crds::RollbackMode;
 
 use super::cancel::awaits_cancellation;
 use super::data_checks::Slot;
-use super::missing_answers::list_fleet_traffic;
+use super::missing_answers::Fleet;
 use super::request::{DueMeasurements, MeasurementRequest};
 use super::revision_pods::select_revision_pods;
 use super::series_queries::{Peers, Slowdown, build_request};
 use crate::analysis::series::run::{AnalysisRun, MAX_WAITING_WINDOW_SECONDS};
 use crate::analysis::series::state::{PodScope, Series};
-use crate::analysis::series::unchanged::UnchangedSample;
 use crate::common::{TimeDelta, Timestamp};
 use crate::gate::evidence::check::CheckPhase;
 use crate::gate::queries::ranges::Timing;
@@ -28,7 +27,7 @@ const POLL_INTERVALS: [TimeDelta; 2] = [TimeDelta::from_secs(2), TimeDelta::from
 pub(super) fn add_series(
     active: &AnalysisRun<'_>,
     mut all_series: Vec<Series<'_>>,
-    unchanged: &UnchangedSample<'_>,
+    fleet: &Fleet<'_>,
     state: &RolloutState,
     inputs: &Inputs,
     measured: &mut BTreeMap<SeriesKey, GateId>,
@@ -44,7 +43,6 @@ pub(super) fn add_series(
     let rate_count =
         u32::try_from(rates.count().max(active.run.stages.iter().map(|stage| stage.reached).sum())).unwrap_or(u32::MAX);
     let slowdowns = Slowdown::list(&all_series, now);
-    let fleets = list_fleet_traffic(&all_series, unchanged);
     for series in &all_series {
         // A run and the rollback window of the one before can have the same series for the rollout as a whole.
         if measured.insert(series.key.clone(), active.id).is_some()
@@ -66,8 +64,8 @@ pub(super) fn add_series(
             let scan = || metric.rule.templates().into_iter().map(QueryRanges::of).collect::<Vec<_>>();
             let ranges = ranges.entry(&metric.name).or_insert_with(scan);
             let key = Slowdown::key(series);
-            let fleet = fleets.get(&key.0).copied().unwrap_or_default();
-            let peers = Peers { rate_count, slowdown: slowdowns.get(&key), unchanged: &unchanged.members, fleet };
+            let traffic = fleet.traffic.get(&key.0).copied().unwrap_or_default();
+            let peers = Peers { rate_count, slowdown: slowdowns.get(&key), unchanged: fleet.unchanged, fleet: traffic };
             let request =
                 build_request(series, at, active, peers, blip_seconds(ranges, active, metric, now), state, inputs);
             let range_violation = check_ranges(ranges, series, &request, state, inputs);
