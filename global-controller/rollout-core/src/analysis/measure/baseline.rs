@@ -171,7 +171,7 @@ impl RateResults<'_> {
         let timed = results.number(QueryName::Timed).unwrap_or(0.0);
         let recent_seconds = TimeDelta::from_secs(RECENT_SECONDS.min(period.seconds)).as_secs_f64();
         // A rise by chance would make the usual rate too high, and the share of a canary would seem to be missing.
-        let has_risen = |recent: f64| recent - successful * recent_seconds / seconds > 3.0 * recent.sqrt();
+        let has_risen = |recent: f64| recent - successful * recent_seconds / seconds > 2.5 * recent.sqrt();
         let seconds = match results.number(QueryName::Successful(Span::Recent)) {
             // The time in which the requests of the period would have arrived at the recent rate.
             Some(recent) if recent >= min_requests.max(MIN_REQUESTS) && has_risen(recent) => {
