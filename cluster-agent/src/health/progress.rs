@@ -77,11 +77,6 @@ impl PodCounts {
         self.total.saturating_sub(self.updated).max(0)
     }
 
-    /// Returns whether as many pods are available as a rolling update keeps by default.
-    pub fn keeps_capacity(&self) -> bool {
-        self.available > 0 && self.available >= self.desired - self.desired / 4
-    }
-
     /// Adds the counts to the best ones so far. Returns true if that is progress.
     pub fn record(&self, intent: Intent, updates: &mut Vec<UpdateProgress>) -> bool {
         let id = short_sha256(&format!("{} {}", self.template, intent.as_str()));
@@ -108,9 +103,31 @@ impl PodCounts {
     }
 }
 
+/// Returns whether each workload has as many available pods as a rolling update keeps by default, and one has any.
+pub fn keeps_capacity(all: &[PodCounts]) -> bool {
+    all.iter().any(|one| one.available > 0) && all.iter().all(|one| one.available >= one.desired - one.desired / 4)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rule_23_capacity_needs_three_quarters_of_each_workload_that_has_pods() {
+        let keeps = |workloads: &[(i32, i32)]| {
+            let counts = |&(desired, available): &(i32, i32)| PodCounts {
+                template: String::new(),
+                desired,
+                total: desired,
+                updated: 1,
+                available,
+            };
+            keeps_capacity(&workloads.iter().map(counts).collect::<Vec<_>>())
+        };
+        assert!(keeps(&[(8, 6), (0, 0)]));
+        assert!(!keeps(&[(8, 8), (3, 2)]));
+        assert!(!keeps(&[(0, 0)]));
+    }
 
     /// Returns `+` for each state that is progress. A state has the desired, existing, updated and available pods.
     fn follow(states: &[[i32; 4]]) -> String {

@@ -30,7 +30,7 @@ use crate::health::evidence::FailedPod;
 use crate::health::footprint::{Footprint, PodSet};
 use crate::health::gitops::Visibility;
 use crate::health::pods::{has_new_outdated_pods, has_rejected_pods, list_pods, list_pods_and_ignored, read_pod_sets};
-use crate::health::progress::PodCounts;
+use crate::health::progress::{PodCounts, keeps_capacity};
 use crate::health::{self, outage};
 
 /// The shortest time between two lists, and the delay of an extra one within the default `minReadySeconds`.
@@ -237,10 +237,11 @@ async fn find_lagging(
 async fn add_progress(applier: &Applier, assignment: &Assignment, footprint: &Footprint, assessment: &mut Assessment) {
     let sets = read_pod_sets(&applier.client, footprint).await.unwrap_or_else(|_| footprint.pod_sets.clone());
     let mut all: Vec<PodCounts> = sets.into_iter().filter_map(|set| set.counts).collect();
-    all.extend_from_slice(&footprint.remote_counts);
     if let Some(observed) = assessment.workload.as_mut().filter(|_| assessment.outcome == ReportOutcome::Progressing) {
-        observed.keeps_capacity = !all.is_empty() && all.iter().all(PodCounts::keeps_capacity);
+        // Argo CD does not say how many pods are available in another cluster.
+        observed.keeps_capacity = footprint.remote_counts.is_empty() && keeps_capacity(&all);
     }
+    all.extend_from_slice(&footprint.remote_counts);
     if assignment.spec.manifests.is_some()
         && let Some(objects) = assessment.workload.as_ref().filter(|objects| objects.updated > 0)
     {

@@ -104,6 +104,18 @@ impl BaselinePeriod {
     pub fn request_rate(&self) -> f64 {
         (self.requests.total / TimeDelta::from_secs(self.seconds.max(1)).as_secs_f64()).max(self.successful_rate)
     }
+
+    /// Returns whether the traffic may have changed by itself before an update `at` a time.
+    pub fn has_outdated_traffic(&self, at: Timestamp) -> bool {
+        at > self.at + TimeDelta::from_secs(BASELINE_SECONDS)
+    }
+
+    /// Returns the `shares`. Without them, the requests that got no answer are among the client errors.
+    pub fn usual_shares(&self) -> UsualShares {
+        let client_errors = self.client_error_rate / self.request_rate().max(f64::EPSILON);
+        let unanswered = client_errors.clamp(UsualShares::UNKNOWN.unanswered, 1.0);
+        self.shares.unwrap_or(UsualShares { unanswered, ..UsualShares::UNKNOWN })
+    }
 }
 
 /// How long a workload has been slower than its baseline allows.

@@ -9,6 +9,8 @@ use super::baseline::{BaselinePeriod, median};
 use super::queries::conventions::MEAN_SECONDS;
 use crate::common::TimeDelta;
 
+/// The share of the usual successful requests below which traffic has collapsed.
+pub(super) const COLLAPSED_SHARE: f64 = 0.2;
 /// The share of the expected answers that must be missing. Ordinary traffic often dips by less.
 const SHORT_SHARE: f64 = 1.0 / 3.0;
 /// The share of the recent answers that must be missing for a shortfall to begin.
@@ -27,6 +29,8 @@ pub(crate) const MISSING_SECONDS: f64 = 90.0;
 const STEADY_TREND: f64 = 0.96;
 /// The requests that other clusters gain for each one that is missing, if they have been moved.
 const MOVED_PER_MISSING: RangeInclusive<f64> = 0.6..=3.0;
+/// The part of a silent canary's share that its workload must lack. It is below a half, because probes may still be answered.
+const LOST_CANARY_SHARE: f64 = 0.46;
 /// The time in which a silent canary is judged by the likelier explanation. Later, a drift of the traffic would decide.
 const CANARY_SECONDS: RangeInclusive<f64> = 240.0..=360.0;
 
@@ -61,6 +65,10 @@ impl Expected {
         self.answers - answers > SHORT_SHARE * self.answers
     }
 
+    pub fn has_collapsed(self, answers: f64) -> bool {
+        answers < COLLAPSED_SHARE * self.answers
+    }
+
     /// Returns whether the answers are clearly fewer, and chance does not explain that.
     pub fn has_fallen(self, answers: f64) -> bool {
         self.answers - answers > (FALL_SHARE * self.answers).max(CERTAIN_DEVIATIONS * self.deviation)
@@ -73,7 +81,7 @@ impl Expected {
         let missing = self.answers - answers;
         let loss = share * self.answers;
         let can_tell = CANARY_SECONDS.contains(&self.seconds) && loss > LIKELY_DEVIATIONS * self.deviation;
-        missing > loss / 2.0 && (can_tell || missing > CERTAIN_DEVIATIONS * self.deviation)
+        missing > LOST_CANARY_SHARE * loss && (can_tell || missing > CERTAIN_DEVIATIONS * self.deviation)
     }
 }
 
@@ -122,7 +130,7 @@ impl FleetTraffic {
         let sample = [unchanged, updated].concat();
         let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
         let sum = |rate: fn(&PeerRates) -> f64| sample.iter().map(rate).sum::<f64>();
-        let trend = median(unchanged.iter().map(|peer| peer.latest / peer.usual).collect());
+        let trend = median(unchanged.iter().map(|peer| peer.latest / peer.usual.max(peer.baseline)).collect());
         // A drain during a pod canary shows only after the promotion, when the others are already used to their gain.
         let earlier = sum(|peer| peer.usual).min(sum(|peer| peer.baseline));
         let gain = sum(|peer| peer.latest) - earlier;

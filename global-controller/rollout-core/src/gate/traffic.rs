@@ -6,12 +6,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::baseline::BaselinePeriod;
-use super::shortfall::{Expected, OtherCause};
+use super::shortfall::{COLLAPSED_SHARE, Expected, OtherCause};
 use crate::common::TimeDelta;
 
-/// The share of the usual successful requests below which traffic has collapsed.
-const COLLAPSED_SHARE: f64 = 0.2;
-/// That share if client errors have been the majority since the update. Probes on an unknown path keep succeeding.
+/// Replaces [`COLLAPSED_SHARE`] if client errors have been the majority since the update. Probes on an unknown path keep succeeding.
 const REFUSED_SHARE: f64 = 0.5;
 /// The rise in the share of client errors from which they may have taken the place of successful requests.
 const CLIENT_ERROR_RISE: f64 = 0.25;
@@ -202,7 +200,6 @@ impl TrafficTest {
         let is_refusing = is_refusing_most || (has_lost_some && are_replacing);
         let least_share = if is_refusing_most && !self.has_served { REFUSED_SHARE } else { COLLAPSED_SHARE };
         let answered = window.answered();
-        // Load balancing gives a canary any share, and one that has renamed its metrics lowers those of its workload.
         let is_short = pods == ObservedPods::Same && self.is_short(window, baseline, strictness);
         let has_collapsed = answered < least_share * expected || has_lost_some || is_short;
         if !has_collapsed || (self.has_served && !is_refusing && strictness < Strictness::Updated) {

@@ -222,3 +222,76 @@ fn rule_23_old_pods_that_fail_do_not_stop_their_fix() {
     sim.serve_until(3600, has_ended, release(failing, usual()));
     sim.assert_fleet("done", UPDATED);
 }
+
+#[test]
+fn rule_82_timeouts_fail_although_the_users_good_query_counts_them() {
+    let count = |matcher: &str| {
+        format!(r#"'sum(increase(http_requests_total{{cluster="{{{{cluster}}}}"{matcher}}}[{{{{window}}}}]))'"#)
+    };
+    let mut sim = rollout(WAVES, |_| usual());
+    let rate = format!("{{successRate: {{good: {}, total: {}}}}}", count(r#",code!~"5..""#), count(""));
+    sim.edit(|spec| spec.analysis = Some(rate));
+    sim.serve_until(900, has_ended, release(usual(), usual().unanswered(0.7)));
+    sim.assert_fleet("Quarantined", UNCHANGED);
+}
+
+/// Returns the factor on the traffic of an evening, in which it halves each hour.
+fn evening(pods: Pods<'_>) -> f64 {
+    (-f64::from(i32::try_from(pods.elapsed).unwrap()) / 3600.0).exp2()
+}
+
+#[test]
+fn rule_82_promotion_after_a_long_canary_compares_with_the_traffic_of_that_time() {
+    for (answered, reason, fleet) in [(1.0, "done", UPDATED), (0.4, "RetryRequired", UNCHANGED)] {
+        let busy = |pods: Pods<'_>| usual().times(10.0 * evening(pods));
+        let mut sim = rollout("[{setWeight: 10, pods: 1, pause: 4200}, {setWeight: 10, pause: 300}]", busy);
+        sim.is_thorough = false;
+        sim.serve_until(4800, has_ended, |pods| busy(pods).times(if pods.tag == "v2" { answered } else { 1.0 }));
+        sim.serve_until(900, has_ended, busy);
+        sim.assert_fleet(reason, fleet);
+    }
+}
+
+#[test]
+fn rule_82_evening_does_not_roll_back_a_long_update_or_a_canary_on_hold() {
+    let busy = |pods: Pods<'_>| usual().times(10.0 * evening(pods));
+    let mut sim = rollout("[{setWeight: 100, pause: 300}]", busy);
+    sim.is_thorough = false;
+    sim.edit(|spec| spec.progress_deadline = Some(7200));
+    sim.agents.values_mut().for_each(|agent| agent.update_seconds = 3000);
+    sim.serve(3600, busy);
+    assert!(sim.count_running("v2") > 0, "{}", sim.message());
+
+    let mut sim = rollout(POD_CANARY, |_| usual().times(10.0));
+    sim.is_thorough = false;
+    sim.serve(3600, |pods| {
+        usual().times(10.0 * evening(Pods { elapsed: (pods.elapsed - 1200).max(0), ..pods })).bypassing_canary(pods)
+    });
+    sim.assert_fleet("PodCanaryNoTraffic", FIRST_UPDATED);
+}
+
+#[test]
+fn rule_90_pod_of_a_stateful_set_may_lose_half_of_its_clients() {
+    let mut sim = Simulation::with_targets(&["m1", "m2", "m3", "m4"], POD_CANARY);
+    sim.agents.values_mut().for_each(|agent| agent.is_stateful = true);
+    sim.start_service(|_| usual());
+    let has_canary = |sim: &Simulation| sim.agents["m1"].held.is_some();
+    sim.serve_until(
+        330,
+        |sim| !has_canary(sim),
+        |pods| match (pods.newest_tag, pods.is_last_pod) {
+            ("v2", true) => usual().times(0.5),
+            ("v2", false) => usual().times(1.5),
+            _ => usual(),
+        },
+    );
+    assert!(!has_canary(&sim) && sim.reason() == "Pause", "{}", sim.message());
+}
+
+#[test]
+fn rule_93_cluster_that_is_rolled_back_for_missing_answers_alerts_at_once() {
+    let mut sim = rollout(WAVES, |_| usual());
+    sim.serve(510, |pods| if (pods.member, pods.tag) == ("m2", "v2") { Load::default() } else { usual() });
+    sim.assert_fleet("MemberRetry", FIRST_UPDATED);
+    assert!(sim.alerts().iter().any(|alert| alert.until.is_none()));
+}

@@ -11,6 +11,7 @@ use crate::analysis::probe::preflight::{Preflight, VALID_FOR};
 use crate::analysis::series::baselines::find_preflight;
 use crate::analysis::series::timing::{DRAIN, HEALTHY_SECONDS, SHORTEST_SECONDS, UNDECIDED_GRACE};
 use crate::common::{MemberName, TimeDelta, Timestamp};
+use crate::gate::traffic::TrafficFinding;
 use crate::gate::{PreflightResult, Sample, SeriesKey, SeriesName};
 use crate::model::run::subject::Subject;
 use crate::model::{Attempt, Inputs, MemberPhase, MemberRecord, Run};
@@ -204,7 +205,9 @@ pub(crate) fn find_delay<'a>(view: RunView<'a>, name: &MemberName) -> Option<Mem
         Some(since) => {
             let fault = find_baseline_fault(view, name);
             let state = DelayState::AwaitingBaseline { fault, is_accepted: is_failure_accepted(run, record) };
-            (state, retry_at(record), fault.map(|_| since))
+            // Nothing shows yet that the rollback has brought the answers back, and a person must not learn of that 15 minutes late.
+            let is_urgent = record.attempt.has_failed_once() && has_failed_by_silence(run, name, inputs);
+            (state, retry_at(record), if is_urgent { Some(since - UNDECIDED_GRACE) } else { fault.map(|_| since) })
         }
         None => {
             let ends_at = own_pause_end(run, name, record, inputs);
@@ -218,6 +221,13 @@ pub(crate) fn find_delay<'a>(view: RunView<'a>, name: &MemberName) -> Option<Mem
         is_retry: record.attempt.has_failed_once(),
         until: until.filter(|at| *at > inputs.now),
         hold_at: long_since.map(|since| since + UNDECIDED_GRACE),
+    })
+}
+
+/// Returns whether a member waits for its retry because its answers were missing.
+fn has_failed_by_silence(run: &Run, name: &MemberName, inputs: &Inputs) -> bool {
+    inputs.evidence.samples_of(name).any(|(_, sample)| {
+        sample.history.analysis == run.analysis_id() && sample.history.traffic.finding == TrafficFinding::Lost
     })
 }
 

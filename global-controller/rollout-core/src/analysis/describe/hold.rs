@@ -1,10 +1,10 @@
 //! The headline, the evidence and the advice of each hold of the gate.
 
-use super::numbers::format_failures;
+use super::numbers::{format_failures, format_number};
 use super::report::{describe_failure, describe_spreading};
 use super::series::describe_latest;
 use crate::analysis::assess::hold::{GateHold, Hold, HoldEvidence};
-use crate::analysis::series::state::Series;
+use crate::analysis::series::state::{PodScope, Series};
 use crate::common::format;
 use crate::gate::Requests;
 
@@ -83,6 +83,16 @@ fn describe_with_failures(series: &Series<'_>, failures: Option<Requests>) -> St
         series.has_failures() && !series.has_lost_traffic() && series.latest.is_some_and(|one| !one.total_is_empty);
     match failures {
         Some(failures) if !is_counted => format!("{}; {}", describe_latest(series), format_failures(failures)),
-        _ => describe_latest(series),
+        _ => describe_latest(series) + &describe_canary_share(series).unwrap_or_default(),
     }
+}
+
+/// Describes what a canary should get as a suffix, if its evidence has no such number.
+fn describe_canary_share(series: &Series<'_>) -> Option<String> {
+    let canary = series.canary.as_ref().filter(|_| series.scope == PodScope::Canary && !series.has_lost_traffic())?;
+    let per_minute = 60.0 * series.baseline?.request_rate() * canary.pods.share();
+    Some(format!(
+        "; its share of the baseline is {} requests per minute",
+        format_number((per_minute * 10.0).round() / 10.0)
+    ))
 }

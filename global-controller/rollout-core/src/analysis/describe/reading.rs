@@ -182,7 +182,7 @@ fn describe_shortfall(shortfall: &Shortfall) -> String {
     );
     parts.extend(other_cause.map(|cause| {
         match cause {
-            OtherCause::Moved => "other clusters have gained about as many",
+            OtherCause::Moved => "other clusters have gained about as many, as after a drain",
             OtherCause::Shared => "clusters without the revision have lost requests too",
             OtherCause::Renamed => "the new pods may have other metric names",
         }

@@ -6,10 +6,13 @@ use crate::analysis::probe::names::Span;
 use crate::analysis::series::state::PodScope;
 use crate::common::TimeDelta;
 use crate::gate::SeriesHistory;
-use crate::gate::baseline::BaselinePeriod;
+use crate::gate::baseline::{BASELINE_SECONDS, BaselinePeriod};
 use crate::gate::queries::discovery::count_busy_conventions;
 use crate::gate::shortfall::{Expected, MIN_RATE, MISSING_SECONDS, OtherCause};
 use crate::gate::traffic::{ObservedPods, Responses, TrafficTest};
+
+/// The age up to which a baseline shows what a member should serve, unless its traffic has been followed since.
+const CURRENT_FOR: TimeDelta = TimeDelta::from_mins(25);
 
 /// Whether the requests that lack an answer hang.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +72,10 @@ fn judge_workload(
     if !expected.is_short(answers) || !expected.has_fallen(answers) || traffic.usual_rate < MIN_RATE {
         return Hang::Unproven;
     }
+    // After a long update, the time of day explains a part of the loss.
+    if !traffic.has_served && measurement.at > baseline.at + CURRENT_FOR && !expected.has_collapsed(answers) {
+        return Hang::Unproven;
+    }
     let has_lasted = measurement.has_two_scrapes() && traffic.missing_seconds(window) >= MISSING_SECONDS;
     if traffic.has_dropped() && has_lasted { Hang::Proven } else { Hang::Likely }
 }
@@ -84,7 +91,8 @@ fn judge_canary(
     let fleet = measurement.context.fleet;
     let seconds = TimeDelta::from_secs(measurement.context.all_pods_seconds).as_secs_f64();
     let expected = Expected::new(usual_rate, seconds, baseline);
-    if !expected.lacks_share(rate * seconds, share) {
+    // During a long hold, the traffic drifts by more than the share of one pod.
+    if measurement.context.all_pods_seconds >= BASELINE_SECONDS || !expected.lacks_share(rate * seconds, share) {
         return Hang::Unproven;
     }
     // A drain also takes requests from the old pods, beyond the canary's share.

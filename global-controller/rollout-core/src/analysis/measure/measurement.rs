@@ -23,7 +23,7 @@ pub(crate) struct Measurement<'a> {
 
 impl Measurement<'_> {
     pub fn usual_shares(&self) -> UsualShares {
-        self.context.baseline.and_then(|baseline| baseline.shares).unwrap_or(UsualShares::UNKNOWN)
+        self.context.baseline.map_or(UsualShares::UNKNOWN, |baseline| baseline.usual_shares())
     }
 
     /// Returns the requests of a span. Of those without an answer, the usual share is no evidence, and the others have failed.
@@ -32,7 +32,9 @@ impl Measurement<'_> {
         let unanswered =
             self.results.count(QueryName::Answered(span)).map_or(0.0, |answered| (total - failed - answered).max(0.0));
         let unusual = count_unusual(unanswered, total, self.usual_shares().unanswered);
-        Ok(Requests { total: total - unanswered + unusual, failed: failed + unusual })
+        // A user's `good` may take them for successes. Beside that query, they count as client errors, which are still checked.
+        let failed = if self.metric.rule.ignores_server_errors() { failed } else { failed + unusual };
+        Ok(Requests { total: total - unanswered + unusual, failed })
     }
 
     /// Returns the length of a success rate's window.

@@ -108,7 +108,17 @@ impl EarlierRequests {
         context.before_update = Some(requests).filter(|requests| requests.total > 0.0);
         if let Some(baseline) = &mut context.baseline {
             let rate = self.successful / metric.schedule.rate_window().as_secs_f64();
-            if rate < FALLEN_SHARE * baseline.successful_rate {
+            // Only a pod canary ran before a promotion, so the traffic of that time is the usual one, however long it lasted.
+            if context.is_promoted
+                && context.scope == PodScope::Updated
+                && baseline.has_outdated_traffic(context.assigned_at)
+            {
+                let client_errors = (requests.total - requests.failed - self.successful).max(0.0);
+                baseline.client_error_rate = client_errors / metric.schedule.rate_window().as_secs_f64();
+                baseline.successful_rate = rate;
+                baseline.at = context.assigned_at;
+                context.is_baseline_stale = false;
+            } else if rate < FALLEN_SHARE * baseline.successful_rate {
                 baseline.successful_rate = rate;
             }
             let limit = baseline.duration.zip(metric.rule.max_slowdown());

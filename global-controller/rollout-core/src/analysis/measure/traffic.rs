@@ -132,7 +132,8 @@ fn find_strictness(Measurement { context, age, .. }: &Measurement<'_>) -> Strict
         Strictness::Unchanged
     } else if context.is_updating() {
         Strictness::Updating
-    } else if *age > COMPARABLE_FOR || context.is_in_window() {
+    } else if *age > COMPARABLE_FOR || context.is_in_window() || context.scope != PodScope::Updated {
+        // Load balancing gives a canary any share, and one that has renamed its metrics lowers those of its workload.
         Strictness::Updated
     } else {
         Strictness::Recent

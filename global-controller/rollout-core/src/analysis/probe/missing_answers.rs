@@ -37,13 +37,18 @@ pub(super) fn list_fleet_traffic<'s, 'a: 's>(
         let unchanged = unchanged.filter(|one| one.key.name == name);
         let unchanged: Vec<_> = unchanged.filter_map(|one| find_rates(one.latest?, one.baseline.period?)).collect();
         let is_peer = |one: &&Series<'_>| one.key.name == name && !one.key.is_canary && find_shortfall(one).is_none();
-        let updated: Vec<_> =
-            updated.clone().filter(is_peer).filter_map(|one| find_rates(one.latest?, one.baseline?)).collect();
+        let updated: Vec<_> = updated.clone().filter(is_peer).filter_map(find_updated_rates).collect();
         let others = sample.state.plan.len().saturating_sub(1);
         let fleet = FleetTraffic::of_peers(&unchanged, &updated, others, has_gap);
         (name, fleet)
     };
     gaps.into_iter().map(sum_up).collect()
+}
+
+fn find_updated_rates(series: &Series<'_>) -> Option<PeerRates> {
+    let rates = find_rates(series.latest?, series.baseline?)?;
+    // Pods that are being replaced hide some requests, which would cancel the gain of other clusters.
+    Some(if series.is_updating() { PeerRates { latest: rates.latest.max(rates.usual), ..rates } } else { rates })
 }
 
 fn find_rates(latest: &Sample, baseline: BaselinePeriod) -> Option<PeerRates> {

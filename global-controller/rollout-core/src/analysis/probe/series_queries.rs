@@ -294,7 +294,9 @@ impl<'a> QueryBuilder<'a> {
         let series = self.series;
         let metric = &series.metric;
         let is_stateful = find_canary(series).is_some_and(|canary| canary.pods.workload.kind == "StatefulSet");
-        let is_retry = series.attempt.has_failed_once() && metric.rule.is_success_rate();
+        let has_old_baseline =
+            series.baseline.is_some_and(|baseline| baseline.has_outdated_traffic(series.assigned_at));
+        let may_have_moved = metric.rule.is_success_rate() && (series.attempt.has_failed_once() || has_old_baseline);
         let last_window = || {
             let record = state.members.get(series.key.member.as_ref()?)?;
             Some((metric.schedule.rate_window_seconds(), record.assigned_at?))
@@ -305,8 +307,8 @@ impl<'a> QueryBuilder<'a> {
             PodScope::Canary if is_stateful => series.baseline.map(|baseline| (baseline.seconds, baseline.at)),
             // The baseline is a mean of ten minutes. The old pods may have recovered since, or the revision may be their fix.
             PodScope::Mixed => last_window(),
-            // A retry keeps the baseline of the first attempt, although a part of the traffic may have been moved since.
-            PodScope::Updated if series.is_updating() || is_retry => last_window(),
+            // A retry or a promotion keeps the baseline of the first pod, although the traffic may have changed since.
+            PodScope::Updated if series.is_updating() || may_have_moved => last_window(),
             PodScope::Canary | PodScope::Updated => None,
         };
         let Some(((seconds, end), instrumentation)) = period.zip(metric.instrumentation(self.discovery)) else {

@@ -141,11 +141,13 @@ impl Search {
     }
 }
 
-/// Returns the number of conventions under which a search has counted requests.
+/// Returns the number of an application's conventions under which a search has counted requests. A proxy counts them regardless.
 pub(crate) fn count_busy_conventions<'r>(results: impl Iterator<Item = (SearchQuery, &'r QueryResult)>) -> usize {
     let values =
         results.filter(|(query, _)| *query == SearchQuery::Convention).filter_map(|(_, one)| one.first_number());
-    values.filter(|value| *value >= f64::from(ROW_FACTOR)).count()
+    let rows =
+        values.filter(|value| *value >= f64::from(ROW_FACTOR)).filter_map(|value| ROWS.get(choose_row(&[value])?));
+    rows.filter(|row| !matches!(row.convention, MetricConvention::Istio | MetricConvention::Linkerd)).count()
 }
 
 /// Returns the index of the row to use, given the result of each convention.
@@ -239,6 +241,18 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn rule_23_proxy_is_no_second_name_of_the_requests() {
+        let count = |other| {
+            let results = [MetricConvention::Prometheus, other].map(|convention| {
+                let row = u32::try_from(Instrumentation::most_common(Some(convention)).row).unwrap();
+                QueryResult::Values(vec![f64::from(500 * ROW_FACTOR + row)])
+            });
+            count_busy_conventions(results.iter().map(|result| (SearchQuery::Convention, result)))
+        };
+        assert_eq!([MetricConvention::Istio, MetricConvention::OpenTelemetry].map(count), [1, 2]);
     }
 
     #[test]
