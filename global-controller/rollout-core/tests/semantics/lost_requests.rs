@@ -257,7 +257,7 @@ fn rule_82_evening_does_not_roll_back_a_long_update_or_a_canary_on_hold() {
     let busy = |pods: Pods<'_>| usual().times(10.0 * evening(pods));
     let mut sim = rollout("[{setWeight: 100, pause: 300}]", busy);
     sim.is_thorough = false;
-    sim.edit(|spec| spec.progress_deadline = Some(7200));
+    sim.edit(|spec| spec.deadline_seconds = Some(7200));
     sim.agents.values_mut().for_each(|agent| agent.update_seconds = 3000);
     sim.serve(3600, busy);
     assert!(sim.count_running("v2") > 0, "{}", sim.message());
