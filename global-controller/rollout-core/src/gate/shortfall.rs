@@ -21,8 +21,8 @@ const CERTAIN_DEVIATIONS: f64 = 4.0;
 const LIKELY_DEVIATIONS: f64 = 3.0;
 /// The standard deviations of one count in [`BaselinePeriod::usual_fall`], the lowest tenth of the ratios of two: 1.28 √2.
 const DEVIATIONS_PER_FALL: f64 = 1.81;
-/// The usual answers per second below which no shortfall fails a cluster. A few clients can be all of such traffic.
-pub(crate) const MIN_RATE: f64 = 0.8;
+/// The usual answers per second up to which no shortfall fails a cluster. A few clients can be all of such traffic.
+pub(crate) const MIN_RATE: f64 = 1.0;
 /// The seconds of usual traffic that must be missing. A replaced pod hides up to one scrape interval of its requests.
 pub(crate) const MISSING_SECONDS: f64 = 90.0;
 /// The trend of the other clusters above which it is only noise, which would hide a hang.

@@ -295,3 +295,22 @@ fn rule_93_cluster_that_is_rolled_back_for_missing_answers_alerts_at_once() {
     sim.assert_fleet("MemberRetry", FIRST_UPDATED);
     assert!(sim.alerts().iter().any(|alert| alert.until.is_none()));
 }
+
+#[test]
+fn rule_82_cluster_that_was_drained_just_before_its_update_only_holds() {
+    let mut sim =
+        rollout(WAVES, |pods| if pods.member == "m1" && pods.elapsed >= 560 { Load::default() } else { usual() });
+    sim.serve(900, |pods| if pods.member == "m1" { Load::default() } else { usual() });
+    sim.assert_fleet("TrafficDropped", FIRST_UPDATED);
+}
+
+#[test]
+fn rule_93_cluster_that_fails_alone_during_its_update_is_retried() {
+    let mut sim = slow_rollout(300, usual());
+    sim.edit(|spec| spec.max_concurrency = Some("4".to_owned()));
+    let is_first_attempt = |pods: Pods<'_>| (pods.member, pods.tag) == ("m3", "v2");
+    sim.serve(1400, |pods| usual().failing(if is_first_attempt(pods) { 1.0 } else { 0.0 }));
+    assert_eq!(sim.count_running("v2"), 3, "{}", sim.message());
+    sim.serve_until(1800, has_ended, |_| usual());
+    sim.assert_fleet("done", UPDATED);
+}

@@ -9,6 +9,7 @@ use crate::analysis::probe::names::{QueryName, Results, Span};
 use crate::analysis::probe::preflight_check::{BaselineProbe, DataAge, ProbeKind, RECENT_SECONDS, RateProbe};
 use crate::common::{TimeDelta, Timestamp};
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, DurationMeasurement};
+use crate::gate::shortfall::MIN_RATE;
 use crate::gate::success_rate::OUTAGE_FAILURE_RATE;
 use crate::gate::traffic::{SCANNED_PER_ERROR, SIGNIFICANT_REQUESTS};
 use crate::gate::usual_shares::UsualShares;
@@ -16,8 +17,9 @@ use crate::gate::{Baseline, Instrumentation, Metric, Requests, wilson};
 
 /// The share of the timed requests that must have succeeded. Errors are often fast, so their fix would look slow.
 const MIN_SUCCESSFUL_SHARE: f64 = 0.75;
-/// Below this many requests per second, the time between two scrapes has too few to show that traffic has fallen.
-const MIN_CURRENT_RATE: f64 = 1.0;
+/// Below this many requests per second, the time between two scrapes has too few to show that traffic has fallen. A
+/// cluster that was drained just before its update gets this rate, which must not let it fail.
+const MIN_CURRENT_RATE: f64 = MIN_RATE;
 /// The share of the average traffic above which the rate between two scrapes is only noise.
 pub(super) const FALLEN_SHARE: f64 = 0.7;
 

@@ -50,7 +50,7 @@ pub(super) fn find_hang(
     let traffic = history.traffic;
     // A pod that hangs still exports its counters, so series that vanish later point to the monitoring.
     let is_unscraped = traffic.has_gap && (traffic.has_served || context.fleet.has_gap);
-    let may_fail = context.may_fail_by_silence && context.expects_requests && baseline.successful_rate >= MIN_RATE;
+    let may_fail = context.may_fail_by_silence && context.expects_requests && baseline.successful_rate > MIN_RATE;
     if may_fail && traffic.other_cause.is_none() && !is_unscraped { hang } else { Hang::Unproven }
 }
 
@@ -69,7 +69,7 @@ fn judge_workload(
     } else if fleet.trend < 1.0 && !expected.with_trend(fleet.trend).is_short(answers) {
         traffic.other_cause = Some(OtherCause::Shared);
     }
-    if !expected.is_short(answers) || !expected.has_fallen(answers) || traffic.usual_rate < MIN_RATE {
+    if !expected.is_short(answers) || !expected.has_fallen(answers) || traffic.usual_rate <= MIN_RATE {
         return Hang::Unproven;
     }
     // After a long update, the time of day explains a part of the loss.

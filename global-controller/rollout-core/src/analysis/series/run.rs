@@ -180,6 +180,7 @@ impl<'a> AnalysisRun<'a> {
             let is_updating = matches!(record.phase, MemberPhase::Applying { .. })
                 && record.run == self.run.id
                 && record.updated() == UpdateStatus::Yes
+                && !record.is_rolling_back_for_retry()
                 && inputs.is_reachable(name)
                 && inputs.stage_of(self.run, name, Some(record)) == self.stage
                 && self.run.counts_for(self.subject, self.stage, record);
