@@ -93,8 +93,14 @@ fn add_preflights(state: &RolloutState, inputs: &Inputs, due: &mut DueMeasuremen
 fn list_obsolete(in_use: &InUse, latest: &Run, state: &RolloutState, inputs: &Inputs) -> Vec<FactKey> {
     let Evidence { series, preflights, data_ends, images } = &inputs.evidence;
     let has_recheck = latest.recheck().is_some();
+    let awaits_retry = |key: &SeriesKey| {
+        let record = key.member.as_ref().and_then(|member| state.members.get(member));
+        !in_use.analyses.is_empty() && record.is_some_and(|record| record.attempt.waiting_since().is_some())
+    };
     let series = series.iter().filter(|(key, sample)| match key.view {
         View::Updated => !in_use.analyses.contains(&sample.history.analysis) && !in_use.series.contains_key(key),
+        // The failed sample says why its member waits for a retry.
+        View::Updating if sample.history.has_failed && awaits_retry(key) => false,
         View::Updating | View::Unreachable | View::Unchanged(_) => !in_use.series.contains_key(key),
         View::Recheck => !has_recheck,
     });
