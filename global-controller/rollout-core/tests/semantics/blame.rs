@@ -514,7 +514,7 @@ fn rule_92_bad_release_does_not_walk_through_its_wave() {
             sim.serve(10, |pods| usual().failing(if is_failing(pods) { 0.5 } else { 0.0 }));
         }
         assert_all(&sim, "Quarantined", "v1");
-        assert_eq!(broken.len(), 1, "it fails during its update");
+        assert_eq!(broken.len(), 2, "one that has failed, and one that was being updated");
     }
 }
 
