@@ -314,3 +314,30 @@ fn rule_93_cluster_that_fails_alone_during_its_update_is_retried() {
     sim.serve_until(1800, has_ended, |_| usual());
     sim.assert_fleet("done", UPDATED);
 }
+
+#[test]
+fn rule_93_retry_is_not_compared_with_the_damage_of_its_first_attempt() {
+    let mut sim = rollout(WAVES, |_| usual());
+    let mut damaged_until = 0;
+    sim.serve(3600, |pods| match (pods.member, pods.tag) {
+        ("m2", "v2") => {
+            damaged_until = pods.elapsed + 600;
+            usual().times(0.5)
+        }
+        ("m2", _) if pods.elapsed < damaged_until => Load::default(),
+        _ => usual(),
+    });
+    sim.assert_fleet("TrafficDropped", "v2 v2 v1 v1");
+}
+
+#[test]
+fn rule_23_old_pods_that_hang_do_not_stop_their_fix() {
+    let mut sim = slow_rollout(540, usual());
+    let load = |pods: Pods<'_>| if pods.tag == "v2" { Load::default() } else { usual() };
+    sim.agents.values_mut().for_each(|agent| agent.update_seconds = 0);
+    sim.serve(150, load);
+    sim.agents.values_mut().for_each(|agent| agent.update_seconds = 540);
+    sim.edit(|spec| spec.image = Some("v3".to_owned()));
+    sim.serve_until(3600, has_ended, load);
+    sim.assert_fleet("done", "v3 v3 v3 v3");
+}

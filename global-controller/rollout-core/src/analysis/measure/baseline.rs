@@ -21,7 +21,7 @@ const MIN_SUCCESSFUL_SHARE: f64 = 0.75;
 /// cluster that was drained just before its update gets this rate, which must not let it fail.
 const MIN_CURRENT_RATE: f64 = MIN_RATE;
 /// The share of the average traffic above which the rate between two scrapes is only noise.
-pub(super) const FALLEN_SHARE: f64 = 0.7;
+const FALLEN_SHARE: f64 = 0.7;
 
 /// What a preflight shows about one series.
 pub(crate) struct BaselineReading {

@@ -72,6 +72,11 @@ fn judge_workload(
     if !expected.is_short(answers) || !expected.has_fallen(answers) || traffic.usual_rate <= MIN_RATE {
         return Hang::Unproven;
     }
+    // The old pods may hang, and the revision be their fix.
+    let earlier = measurement.context.rate_before_update.map(|rate| Expected::new(rate, window.seconds, baseline));
+    if earlier.is_some_and(|earlier| !earlier.is_short(answers)) {
+        return Hang::Unproven;
+    }
     // After a long update, the time of day explains a part of the loss.
     if !traffic.has_served && measurement.at > baseline.at + CURRENT_FOR && !expected.has_collapsed(answers) {
         return Hang::Unproven;

@@ -2,7 +2,6 @@
 
 use crds::Verdict;
 
-use super::baseline::FALLEN_SHARE;
 use super::measurement::Measurement;
 use super::reading::{ErrorReading, QuietReading, Unusable};
 use super::requests::count_requests;
@@ -104,10 +103,11 @@ impl EarlierRequests {
 
     /// Lowers the baseline of a whole workload where that already missed it before the canary.
     fn to_workload_context(self, mut context: SeriesContext, metric: &Metric) -> SeriesContext {
+        let rate = self.successful / metric.schedule.rate_window().as_secs_f64();
+        context.rate_before_update = Some(rate);
         let Some(requests) = self.requests else { return context };
         context.before_update = Some(requests).filter(|requests| requests.total > 0.0);
         if let Some(baseline) = &mut context.baseline {
-            let rate = self.successful / metric.schedule.rate_window().as_secs_f64();
             // Only a pod canary ran before a promotion, so the traffic of that time is the usual one, however long it lasted.
             if context.is_promoted
                 && context.scope == PodScope::Updated
@@ -118,7 +118,7 @@ impl EarlierRequests {
                 baseline.successful_rate = rate;
                 baseline.at = context.assigned_at;
                 context.is_baseline_stale = false;
-            } else if rate < FALLEN_SHARE * baseline.successful_rate {
+            } else if context.scope == PodScope::Mixed && rate < baseline.successful_rate / 2.0 {
                 baseline.successful_rate = rate;
             }
             let limit = baseline.duration.zip(metric.rule.max_slowdown());

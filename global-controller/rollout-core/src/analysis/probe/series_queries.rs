@@ -180,6 +180,7 @@ fn build_context(
             (_, None) => ObservedPods::Same,
         },
         before_update: None,
+        rate_before_update: None,
         is_quiet: series.is_quiet,
         quiet_pause_seconds: find_quiet_pause(active),
     }
