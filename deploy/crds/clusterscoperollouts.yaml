@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+8038faab
+    rollout.example.com/release: 0.1.0+4ef93f21
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com

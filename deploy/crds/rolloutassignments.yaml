@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+f52bd0d8
+    rollout.example.com/release: 0.1.0+f5c185b2
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -1100,6 +1100,9 @@ spec:
                     description: |-
                       Whether the inherited previous state is valid, because the cluster still runs what the deleted rollout applied.
                       Set only with Observe.
+                    type: boolean
+                  keepsCapacity:
+                    description: Whether an update is in progress, and each workload has at least three quarters of its pods available.
                     type: boolean
                   lacksReadinessProbe:
                     description: Whether a workload has no readiness probe, so that its pods are ready as soon as they start.

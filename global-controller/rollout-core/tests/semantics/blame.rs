@@ -513,8 +513,9 @@ fn rule_92_bad_release_does_not_walk_through_its_wave() {
             let is_failing = |pods: Pods<'_>| broken.contains(pods.member) && (is_damage_lasting || pods.tag == "v2");
             sim.serve(10, |pods| usual().failing(if is_failing(pods) { 0.5 } else { 0.0 }));
         }
-        assert_all(&sim, "Quarantined", "v1");
-        assert_eq!(broken.len(), 2, "one that has failed, and one that was being updated");
+        // The first fails during its update. No other is updated until it has recovered.
+        let expected = if is_damage_lasting { ("BaselineFailing", 1, 1) } else { ("Quarantined", 0, 2) };
+        assert_eq!((sim.reason(), sim.count_running("v2"), broken.len()), expected);
     }
 }
 

@@ -20,6 +20,7 @@ fn rollout(steps: &str, before: impl FnMut(Pods<'_>) -> Load) -> Simulation {
     let mut sim = Simulation::with_targets(&["m1", "m2", "m3", "m4"], steps);
     sim.edit(|spec| spec.soak_seconds = Some(300));
     sim.agents.values_mut().for_each(|agent| agent.desired = 10);
+    sim.is_thorough = false;
     sim.start_service(before);
     sim
 }
@@ -173,6 +174,7 @@ fn rule_82_release_that_only_redirects_is_stopped_on_one_pod() {
 #[test]
 fn rule_23_errors_count_from_the_first_new_pod() {
     let mut sim = slow_rollout(540, usual());
+    sim.is_thorough = true;
     let seconds = sim.serve_until(900, has_ended, release(usual(), usual().failing(1.0)));
     sim.assert_fleet("Quarantined", UNCHANGED);
     assert!(seconds <= 150, "{seconds}");
@@ -245,7 +247,6 @@ fn rule_82_promotion_after_a_long_canary_compares_with_the_traffic_of_that_time(
     for (answered, reason, fleet) in [(1.0, "done", UPDATED), (0.4, "RetryRequired", UNCHANGED)] {
         let busy = |pods: Pods<'_>| usual().times(10.0 * evening(pods));
         let mut sim = rollout("[{setWeight: 10, pods: 1, pause: 4200}, {setWeight: 10, pause: 300}]", busy);
-        sim.is_thorough = false;
         sim.serve_until(4800, has_ended, |pods| busy(pods).times(if pods.tag == "v2" { answered } else { 1.0 }));
         sim.serve_until(900, has_ended, busy);
         sim.assert_fleet(reason, fleet);
@@ -256,14 +257,12 @@ fn rule_82_promotion_after_a_long_canary_compares_with_the_traffic_of_that_time(
 fn rule_82_evening_does_not_roll_back_a_long_update_or_a_canary_on_hold() {
     let busy = |pods: Pods<'_>| usual().times(10.0 * evening(pods));
     let mut sim = rollout("[{setWeight: 100, pause: 300}]", busy);
-    sim.is_thorough = false;
     sim.edit(|spec| spec.deadline_seconds = Some(7200));
     sim.agents.values_mut().for_each(|agent| agent.update_seconds = 3000);
     sim.serve(3600, busy);
     assert!(sim.count_running("v2") > 0, "{}", sim.message());
 
     let mut sim = rollout(POD_CANARY, |_| usual().times(10.0));
-    sim.is_thorough = false;
     sim.serve(3600, |pods| {
         usual().times(10.0 * evening(Pods { elapsed: (pods.elapsed - 1200).max(0), ..pods })).bypassing_canary(pods)
     });
