@@ -28,7 +28,7 @@ pub(crate) const MISSING_SECONDS: f64 = 90.0;
 /// The trend of the other clusters above which it is only noise, which would hide a hang.
 const STEADY_TREND: f64 = 0.96;
 /// The requests that other clusters gain for each one that is missing, if they have been moved.
-const MOVED_PER_MISSING: RangeInclusive<f64> = 0.6..=3.0;
+const MOVED_PER_MISSING: RangeInclusive<f64> = 0.5..=3.0;
 /// The part of a silent canary's share that its workload must lack. It is below a half, because probes may still be answered.
 const LOST_CANARY_SHARE: f64 = 0.46;
 /// The time in which a silent canary is judged by the likelier explanation. Later, a drift of the traffic would decide.
@@ -131,8 +131,8 @@ impl FleetTraffic {
         let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
         let sum = |rate: fn(&PeerRates) -> f64| sample.iter().map(rate).sum::<f64>();
         let trend = median(unchanged.iter().map(|peer| peer.latest / peer.usual.max(peer.baseline)).collect());
-        // A drain during a pod canary shows only after the promotion, when the others are already used to their gain.
-        let earlier = sum(|peer| peer.usual).min(sum(|peer| peer.baseline));
+        // The baselines can be an hour old, and would take every morning for a drain.
+        let earlier = sum(|peer| peer.usual);
         let gain = sum(|peer| peer.latest) - earlier;
         let deviation = (earlier / TimeDelta::from_secs(MEAN_SECONDS).as_secs_f64()).sqrt();
         Self {

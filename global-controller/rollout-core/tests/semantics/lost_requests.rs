@@ -340,3 +340,16 @@ fn rule_23_old_pods_that_hang_do_not_stop_their_fix() {
     sim.serve_until(3600, has_ended, load);
     sim.assert_fleet("done", "v3 v3 v3 v3");
 }
+
+#[test]
+fn rule_82_morning_or_a_new_workload_is_no_drain() {
+    let morning = |pods: Pods<'_>| usual().times(evening(pods).powf(-0.3));
+    let new = |pods: Pods<'_>| if pods.elapsed < 570 { Load::default() } else { usual().times(5.0) };
+    for (load, age) in [(&morning as &dyn Fn(Pods<'_>) -> Load, 2700), (&new, 0)] {
+        let mut sim = rollout("[{setWeight: 10, pause: 3300}]", load);
+        sim.serve_until(3300, has_ended, |pods| {
+            if pods.tag == "v2" && pods.age >= age { Load::default() } else { load(pods) }
+        });
+        sim.assert_fleet("RetryRequired", UNCHANGED);
+    }
+}

@@ -23,6 +23,9 @@ const MIN_CURRENT_RATE: f64 = MIN_RATE;
 /// The share of the average traffic above which the rate between two scrapes is only noise.
 const FALLEN_SHARE: f64 = 0.7;
 
+/// The share of a period's requests in its last minute from which its traffic has only just begun.
+const NEW_SHARE: f64 = 0.9;
+
 /// What a preflight shows about one series.
 pub(crate) struct BaselineReading {
     /// The baseline, without the text of its fault.
@@ -192,7 +195,12 @@ impl RateResults<'_> {
         // Traffic that has fallen just before the update did not fall because of it.
         let current_rate = results.number(QueryName::CurrentRate).unwrap_or(0.0).max(MIN_CURRENT_RATE);
         let average_rate = successful / seconds;
-        let usual_rate = if current_rate < FALLEN_SHARE * average_rate { current_rate } else { average_rate };
+        // If all requests are recent, they may have begun at any time within those seconds.
+        let is_new =
+            results.number(QueryName::Successful(Span::Recent)).is_some_and(|recent| recent >= NEW_SHARE * successful);
+        let has_changed = current_rate < FALLEN_SHARE * average_rate
+            || (is_new && FALLEN_SHARE * current_rate > average_rate.max(MIN_CURRENT_RATE));
+        let usual_rate = if has_changed { current_rate } else { average_rate };
         let is_timed = timed >= min_requests && successful >= MIN_SUCCESSFUL_SHARE * timed;
         BaselinePeriod {
             successful_rate: if successful >= MIN_REQUESTS { usual_rate } else { 0.0 },

@@ -72,9 +72,9 @@ fn judge_workload(
     if !expected.is_short(answers) || !expected.has_fallen(answers) || traffic.usual_rate <= MIN_RATE {
         return Hang::Unproven;
     }
-    // The old pods may hang, and the revision be their fix.
+    // A drain may have begun before the update. Or the old pods hang, and the revision is their fix.
     let earlier = measurement.context.rate_before_update.map(|rate| Expected::new(rate, window.seconds, baseline));
-    if earlier.is_some_and(|earlier| !earlier.is_short(answers)) {
+    if !traffic.has_served && earlier.is_some_and(|earlier| !earlier.is_short(answers)) {
         return Hang::Unproven;
     }
     // After a long update, the time of day explains a part of the loss.

@@ -58,7 +58,7 @@ fn find_rates(latest: &Sample, baseline: BaselinePeriod) -> Option<PeerRates> {
 }
 
 /// Returns the test of a series that lacked answers in its last measurement.
-fn find_shortfall(series: &Series<'_>) -> Option<TrafficTest> {
+pub(super) fn find_shortfall(series: &Series<'_>) -> Option<TrafficTest> {
     series.latest.map(|latest| latest.history.traffic).filter(|traffic| traffic.finding != TrafficFinding::Usual)
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{Check, CheckOperation, PodGroup, Verdict};
 
 use super::data_checks::{CheckedSeries, DataCheck};
-use super::missing_answers::{find_all_pods_range, may_fail_by_silence};
+use super::missing_answers::{find_all_pods_range, find_shortfall, may_fail_by_silence};
 use super::names::{NamedTemplates, QueryName, Span};
 use super::request::{MeasurementRequest, Observed, SeriesContext, SeriesProbe};
 use crate::analysis::series::quiet::find_quiet_pause;
@@ -297,7 +297,8 @@ impl<'a> QueryBuilder<'a> {
         let is_stateful = find_canary(series).is_some_and(|canary| canary.pods.workload.kind == "StatefulSet");
         let has_old_baseline =
             series.baseline.is_some_and(|baseline| baseline.has_outdated_traffic(series.assigned_at));
-        let may_have_moved = metric.rule.is_success_rate() && (series.attempt.has_failed_once() || has_old_baseline);
+        let may_have_moved = metric.rule.is_success_rate()
+            && (series.attempt.has_failed_once() || has_old_baseline || find_shortfall(series).is_some());
         let last_window = || {
             let record = state.members.get(series.key.member.as_ref()?)?;
             Some((metric.schedule.rate_window_seconds(), record.assigned_at?))
@@ -308,7 +309,7 @@ impl<'a> QueryBuilder<'a> {
             PodScope::Canary if is_stateful => series.baseline.map(|baseline| (baseline.seconds, baseline.at)),
             // The baseline is a mean of ten minutes. The old pods may have recovered since, or the revision may be their fix.
             PodScope::Mixed => last_window(),
-            // A retry or a promotion keeps the baseline of the first pod, although the traffic may have changed since.
+            // The traffic may have changed since the baseline, which a retry or a promotion keeps.
             PodScope::Updated if series.is_updating() || may_have_moved => last_window(),
             PodScope::Canary | PodScope::Updated => None,
         };
