@@ -322,7 +322,9 @@ impl<'a> QueryBuilder<'a> {
             .and(QueryName::Total(Span::BeforeCanary), Some(&total))
             .and(QueryName::Successful(Span::BeforeCanary), Some(&successful))
             .and(QueryName::Duration(Span::BeforeCanary), Some(&duration));
-        self.add(queries, self.scope);
+        // The pods of the revision did not exist then.
+        let pods = self.scope.pods.filter(|_| series.scope != PodScope::Updated);
+        self.add(queries, QueryScope { pods, ..self.scope });
     }
 
     /// Returns the old pods beside the canary of the series, if they can be compared with it.
