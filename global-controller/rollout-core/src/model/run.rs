@@ -198,6 +198,7 @@ pub struct GateProgress {
 /// What a user has accepted with `resume`. A failure is never waived.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[allow(clippy::struct_excessive_bools)] // Each is a separate decision of a user.
 pub struct Waivers {
     /// Whether members are updated although no workload has request metrics yet (rule 26).
     pub missing_metrics: bool,

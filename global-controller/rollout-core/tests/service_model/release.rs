@@ -86,6 +86,7 @@ pub enum Ending {
 
 /// The result of one release. Times are in seconds.
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools)] // The flags are independent facts.
 pub struct Outcome {
     pub ending: Ending,
     /// From the start of the release until its ending, or until the simulation stops.

@@ -41,7 +41,7 @@ pub(super) fn read_rate(measurement: &Measurement<'_>, limits: RateLimits, histo
     history.discovery.is_confirmed |= window.total > 0.0;
     let silence = find_silence(measurement, history, window, errors);
     let is_quiet = context.is_quiet && silence.is_none();
-    Reading::Rate(RateReading {
+    Reading::Rate(Box::new(RateReading {
         limits,
         window,
         measured: history.rate.measured_with(window),
@@ -51,7 +51,7 @@ pub(super) fn read_rate(measurement: &Measurement<'_>, limits: RateLimits, histo
         quiet: if is_quiet { check_gross_faults(measurement, limits, history, window, errors) } else { None },
         silence,
         traffic: read_traffic(measurement, history, window),
-    })
+    }))
 }
 
 /// Tests the errors in `window` against the minimum.

@@ -69,7 +69,7 @@ pub(super) fn refine_context(measurement: &Measurement<'_>) -> Result<SeriesCont
         duration: results.number(QueryName::Duration(span)).filter(|_| successful >= MIN_TIMED_REQUESTS),
     };
     Ok(match context.scope {
-        PodScope::Canary => earlier.to_shard_context(context).unwrap_or(context),
+        PodScope::Canary => earlier.to_shard_context(&context).unwrap_or(context),
         PodScope::Mixed | PodScope::Updated => earlier.to_workload_context(context, metric),
     })
 }
@@ -86,7 +86,7 @@ struct EarlierRequests {
 
 impl EarlierRequests {
     /// Replaces the baseline of all pods with that of a `StatefulSet`'s canary pods.
-    fn to_shard_context(self, context: SeriesContext) -> Option<SeriesContext> {
+    fn to_shard_context(self, context: &SeriesContext) -> Option<SeriesContext> {
         let whole = context.baseline?;
         let requests = self.requests.unwrap_or_default();
         let client_errors = (requests.total - requests.failed - self.successful).max(0.0);
@@ -98,7 +98,7 @@ impl EarlierRequests {
             ..whole
         };
         let is_quiet = context.quiet_pause_seconds.is_some_and(|pause| own.request_rate() * pause < QUIET_REQUESTS);
-        Some(SeriesContext { baseline: Some(own), pods: ObservedPods::Same, is_quiet, ..context })
+        Some(SeriesContext { baseline: Some(own), pods: ObservedPods::Same, is_quiet, ..*context })
     }
 
     /// Lowers the baseline of a whole workload where that already missed it before the canary.

@@ -19,7 +19,7 @@ pub(crate) enum Reading {
     Unusable(Unusable),
     /// The workload reports its requests under other names than those that were queried.
     Discovered(Instrumentation),
-    Rate(RateReading),
+    Rate(Box<RateReading>),
     Duration(DurationReading),
     Values(ValuesReading),
     Check(CheckReading),

@@ -61,7 +61,7 @@ fn add_gates(run: &Run, state: &RolloutState, inputs: &Inputs, in_use: &mut InUs
     for active in &stages {
         let updated = list_series(active, state, inputs);
         let updating = list_updating_series(active, state, inputs);
-        let traffic = list_fleet_traffic(updated.iter().chain(&updating), &sample);
+        let traffic = list_fleet_traffic([&updated, &updating], &sample);
         let fleet = Fleet { unchanged: &sample.members, traffic };
         // Clusters that may be down must not change how the others are judged, so the sets are measured apart.
         for all_series in [updated, updating, list_unreachable_series(active, state, inputs)] {

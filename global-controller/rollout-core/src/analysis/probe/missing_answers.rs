@@ -21,13 +21,13 @@ pub(super) struct Fleet<'a> {
     pub traffic: BTreeMap<SeriesName, FleetTraffic>,
 }
 
-/// Returns the traffic of the other clusters, for each workload that lacks answers in one of the `updated` series.
-pub(super) fn list_fleet_traffic<'s, 'a: 's>(
-    updated: impl Iterator<Item = &'s Series<'a>> + Clone,
+/// Returns the traffic of the other clusters, for each workload that lacks answers in a series of the `updated` or updating clusters.
+pub(super) fn list_fleet_traffic(
+    updated: [&[Series<'_>]; 2],
     sample: &UnchangedSample<'_>,
 ) -> BTreeMap<SeriesName, FleetTraffic> {
     let mut gaps: BTreeMap<SeriesName, bool> = BTreeMap::new();
-    for series in updated.clone() {
+    for series in updated.into_iter().flatten() {
         if let Some(traffic) = find_shortfall(series) {
             *gaps.entry(series.rate_series()).or_default() |= traffic.has_gap && traffic.has_served;
         }
@@ -37,7 +37,7 @@ pub(super) fn list_fleet_traffic<'s, 'a: 's>(
         let unchanged = unchanged.filter(|one| one.key.name == name);
         let unchanged: Vec<_> = unchanged.filter_map(|one| find_rates(one.latest?, one.baseline.period?)).collect();
         let is_peer = |one: &&Series<'_>| one.key.name == name && !one.key.is_canary && find_shortfall(one).is_none();
-        let updated: Vec<_> = updated.clone().filter(is_peer).filter_map(find_updated_rates).collect();
+        let updated: Vec<_> = updated.into_iter().flatten().filter(is_peer).filter_map(find_updated_rates).collect();
         let others = sample.state.plan.len().saturating_sub(1);
         let fleet = FleetTraffic::of_peers(&unchanged, &updated, others, has_gap);
         (name, fleet)
