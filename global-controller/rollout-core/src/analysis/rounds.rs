@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::{CheckResult, MeasurementRound, MetricRound, MetricUnit, QueryResult, Verdict};
 
 use super::measure::measurement::Measurement;
+use super::measure::requests::count_judged;
 use super::measure::series::prepare_measurement;
 use super::measure::values::checked_value;
 use super::probe::names::{QueryName, Span};
@@ -197,7 +198,7 @@ fn chart_value(rule: &Rule, measurement: &Measurement<'_>) -> Option<f64> {
     let results = measurement.results;
     let value = match rule {
         Rule::SuccessRate { .. } => {
-            measurement.count_requests(Span::Window).ok().filter(|all| all.total > 0.0)?.success_rate()
+            count_judged(measurement, Span::Window).ok().filter(|all| all.total > 0.0)?.success_rate()
         }
         Rule::Duration { .. } => results.number(QueryName::Duration(Span::Window))?,
         Rule::Values { condition, .. } => checked_value(condition, results.get(QueryName::Value)?)?,

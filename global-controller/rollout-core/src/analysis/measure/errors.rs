@@ -6,6 +6,7 @@ use super::excuses::{excuse_errors, excuse_failed_test};
 use super::measurement::Measurement;
 use super::pod_canary::check_gross_faults;
 use super::reading::{BadValue, ComparedWith, ErrorReading, MIN_REQUESTS, Margin, RateReading, Reading, Unusable};
+use super::requests::count_judged;
 use super::traffic::{find_silence, read_traffic};
 use crate::analysis::probe::names::{QueryName, Span};
 use crate::analysis::probe::request::Observed;
@@ -29,7 +30,7 @@ pub(super) fn read_rate(measurement: &Measurement<'_>, limits: RateLimits, histo
         history.traffic.other_cause = context.is_updating().then_some(OtherCause::Renamed);
         return Reading::Discovered(found);
     }
-    let (window, errors) = match measurement.count_requests(Span::Window) {
+    let (window, errors) = match count_judged(measurement, Span::Window) {
         Ok(window) => (window, read_errors(measurement, limits, history, window)),
         Err(Unusable::Total(BadValue::NoSeries)) => {
             // The revision may have renamed its metrics.
@@ -64,7 +65,7 @@ fn read_errors(
     let Measurement { context, at, .. } = *measurement;
     let budget = 1.0 - limits.minimum.ratio();
     if let Some(excuse) =
-        excuse_errors(window, measurement.count_requests(Span::OldPods).ok(), budget, &context, history)
+        excuse_errors(window, count_judged(measurement, Span::OldPods).ok(), budget, &context, history)
     {
         // The first errors of an outage may have been counted before the old pods showed it.
         history.rate = RateTest::default();
@@ -90,7 +91,7 @@ fn read_errors(
         Verdict::Fail => {
             // If the new pods have been scraped just once, the later half of the window may have too few requests.
             let recent =
-                measurement.count_requests(Span::Recent).ok().filter(|recent| recent.total >= window.total / 4.0);
+                count_judged(measurement, Span::Recent).ok().filter(|recent| recent.total >= window.total / 4.0);
             let excuse = excuse_failed_test(window, recent.unwrap_or(window), measurement, history);
             ErrorReading::Failing { requests, excuse }
         }

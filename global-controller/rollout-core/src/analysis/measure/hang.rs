@@ -2,6 +2,7 @@
 
 use super::measurement::Measurement;
 use super::reading::WholeWorkload;
+use super::requests::count_judged;
 use crate::analysis::probe::names::Span;
 use crate::analysis::series::state::PodScope;
 use crate::common::TimeDelta;
@@ -113,7 +114,7 @@ fn judge_canary(
 pub(super) fn read_whole_workload(measurement: &Measurement<'_>) -> Option<WholeWorkload> {
     let context = measurement.context;
     let baseline = context.baseline.filter(|_| matches!(context.pods, ObservedPods::Canary(_)))?;
-    let requests = measurement.count_requests(Span::AllPods).ok()?;
+    let requests = count_judged(measurement, Span::AllPods).ok()?;
     let seconds = TimeDelta::from_secs(context.all_pods_seconds.max(1)).as_secs_f64();
     Some(WholeWorkload {
         rate: requests.total / seconds,

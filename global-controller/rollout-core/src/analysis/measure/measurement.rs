@@ -1,13 +1,11 @@
 //! The results of one measurement, with what is needed to read them.
 
-use super::reading::Unusable;
-use super::requests::count_requests;
-use crate::analysis::probe::names::{QueryName, Results, Span};
+use crate::analysis::probe::names::Results;
 use crate::analysis::probe::request::SeriesContext;
 use crate::analysis::series::timing::SCRAPE_INTERVAL;
 use crate::common::{TimeDelta, Timestamp};
-use crate::gate::usual_shares::{UsualShares, count_unusual};
-use crate::gate::{Metric, Requests};
+use crate::gate::Metric;
+use crate::gate::usual_shares::UsualShares;
 
 /// The results of one measurement of a series.
 #[derive(Clone, Copy)]
@@ -24,17 +22,6 @@ pub(crate) struct Measurement<'a> {
 impl Measurement<'_> {
     pub fn usual_shares(&self) -> UsualShares {
         self.context.baseline.map_or(UsualShares::UNKNOWN, |baseline| baseline.usual_shares())
-    }
-
-    /// Returns the requests of a span. Of those without an answer, the usual share is no evidence, and the others have failed.
-    pub fn count_requests(&self, span: Span) -> Result<Requests, Unusable> {
-        let Requests { total, failed } = count_requests(self.results, span)?;
-        let unanswered =
-            self.results.count(QueryName::Answered(span)).map_or(0.0, |answered| (total - failed - answered).max(0.0));
-        let unusual = count_unusual(unanswered, total, self.usual_shares().unanswered);
-        // A user's `good` may take them for successes. Beside that query, they count as client errors, which are still checked.
-        let failed = if self.metric.rule.ignores_server_errors() { failed } else { failed + unusual };
-        Ok(Requests { total: total - unanswered + unusual, failed })
     }
 
     /// Returns the length of a success rate's window.

@@ -2,10 +2,12 @@
 
 use crds::QueryResult;
 
+use super::measurement::Measurement;
 use super::reading::Unusable;
 use super::values::single_value;
 use crate::analysis::probe::names::{QueryName, Results, Span};
 use crate::analysis::probe::request::MeasurementRequest;
+use crate::gate::usual_shares::count_unusual;
 use crate::gate::{Requests, Rule};
 
 /// The maximum factor by which extrapolation can make the `good` count exceed the `total` count.
@@ -22,6 +24,19 @@ pub(crate) fn count_requests(results: Results<'_>, span: Span) -> Result<Request
     let good =
         if results.is_empty(QueryName::Good(span)) { 0.0 } else { single_value(good).map_err(Unusable::Good)? };
     Ok(Requests { total, failed: total - clamp_good(good, total)? })
+}
+
+/// Like [`count_requests`]. Of the requests without an answer, the usual share is no evidence, and the others have failed.
+pub(crate) fn count_judged(measurement: &Measurement<'_>, span: Span) -> Result<Requests, Unusable> {
+    let Requests { total, failed } = count_requests(measurement.results, span)?;
+    let unanswered = measurement
+        .results
+        .count(QueryName::Answered(span))
+        .map_or(0.0, |answered| (total - failed - answered).max(0.0));
+    let unusual = count_unusual(unanswered, total, measurement.usual_shares().unanswered);
+    // A user's `good` may take them for successes. Beside that query, they count as client errors, which are still checked.
+    let failed = if measurement.metric.rule.ignores_server_errors() { failed } else { failed + unusual };
+    Ok(Requests { total: total - unanswered + unusual, failed })
 }
 
 /// Clamps the `good` count to the `total` count.

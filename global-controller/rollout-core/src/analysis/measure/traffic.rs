@@ -5,6 +5,7 @@ use crds::Verdict;
 use super::hang::{Hang, find_hang, read_whole_workload};
 use super::measurement::Measurement;
 use super::reading::{ErrorReading, Shortfall, Silence, TrafficReading};
+use super::requests::count_judged;
 use crate::analysis::probe::names::{QueryName, Span};
 use crate::analysis::series::state::PodScope;
 use crate::common::TimeDelta;
@@ -114,7 +115,7 @@ fn count_responses(measurement: &Measurement<'_>, window: Requests, successful: 
     let redirects = count_unusual(redirects, window.total, measurement.usual_shares().redirects);
     let successful = successful - redirects;
     let all_pods =
-        measurement.count_requests(Span::AllPods).ok().filter(|_| measurement.context.scope != PodScope::Canary);
+        count_judged(measurement, Span::AllPods).ok().filter(|_| measurement.context.scope != PodScope::Canary);
     let responses = Responses {
         seconds: measurement.window().max(TimeDelta::from_secs(1)).as_secs_f64(),
         total: window.total,
