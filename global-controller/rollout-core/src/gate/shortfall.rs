@@ -17,7 +17,7 @@ const SHORT_SHARE: f64 = 1.0 / 3.0;
 const FALL_SHARE: f64 = 0.25;
 /// The standard deviations of a shortfall that chance does not explain, although it is tested for hours.
 const CERTAIN_DEVIATIONS: f64 = 4.0;
-/// The same for a question that is asked only a few times.
+/// The same for a test that is made only a few times.
 const LIKELY_DEVIATIONS: f64 = 3.0;
 /// The standard deviations of one count in [`BaselinePeriod::usual_fall`], the lowest tenth of the ratios of two: 1.28 √2.
 const DEVIATIONS_PER_FALL: f64 = 1.81;
@@ -76,7 +76,7 @@ impl Expected {
 
     /// Returns whether the `answers` of a whole workload lack the `share` of its silent canary.
     ///
-    /// If clients only keep their connections to the old pods, those serve everything. If the canary swallows its requests, nobody does.
+    /// If clients only keep their connections to the old pods, those serve everything. If the canary swallows its requests, no pod does.
     pub fn lacks_share(self, answers: f64, share: f64) -> bool {
         let missing = self.answers - answers;
         let loss = share * self.answers;

@@ -23,7 +23,7 @@ pub(crate) const SIGNIFICANT_REQUESTS: f64 = 20.0;
 pub(crate) const COLLAPSE_PERIOD: TimeDelta = TimeDelta::from_mins(2);
 /// The time constant with which the usual traffic follows a change, so that a night is not a collapse.
 const FOLLOW_SECONDS: f64 = 600.0;
-/// The same for the recent traffic, which tells a sudden shortfall from a steep evening.
+/// The same for the recent traffic, which distinguishes a sudden shortfall from a steep evening.
 const RECENT_SECONDS: f64 = 120.0;
 
 impl BaselinePeriod {

@@ -18,7 +18,7 @@ const CURRENT_FOR: TimeDelta = TimeDelta::from_mins(25);
 /// Whether the requests that lack an answer hang.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hang {
-    /// The evidence cannot tell, or points to another cause.
+    /// The evidence is too weak, or points to another cause.
     Unproven,
     /// They do, unless the answers return within a minute or two.
     Likely,

@@ -103,7 +103,7 @@ impl<'a> NamedTemplates<'a> {
         Self::of_rule(metric, discovery, span).and(QueryName::Answered(span), answered)
     }
 
-    /// Adds the queries that tell successful answers from others.
+    /// Adds the queries that distinguish successful answers from others.
     pub fn and_successful(self, metric: &Metric, discovery: Discovery) -> Self {
         let built_in = metric.rate_queries(discovery);
         self.and(QueryName::Successful(Span::Window), built_in.map(|all| &all.successful))
