@@ -80,8 +80,8 @@ impl Expected {
     pub fn lacks_share(self, answers: f64, share: f64) -> bool {
         let missing = self.answers - answers;
         let loss = share * self.answers;
-        let can_tell = CANARY_SECONDS.contains(&self.seconds) && loss > LIKELY_DEVIATIONS * self.deviation;
-        missing > LOST_CANARY_SHARE * loss && (can_tell || missing > CERTAIN_DEVIATIONS * self.deviation)
+        let is_detectable = CANARY_SECONDS.contains(&self.seconds) && loss > LIKELY_DEVIATIONS * self.deviation;
+        missing > LOST_CANARY_SHARE * loss && (is_detectable || missing > CERTAIN_DEVIATIONS * self.deviation)
     }
 }
 

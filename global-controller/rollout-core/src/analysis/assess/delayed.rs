@@ -11,7 +11,6 @@ use crate::analysis::probe::preflight::{Preflight, VALID_FOR};
 use crate::analysis::series::baselines::find_preflight;
 use crate::analysis::series::timing::{DRAIN, HEALTHY_SECONDS, SHORTEST_SECONDS, UNDECIDED_GRACE};
 use crate::common::{MemberName, TimeDelta, Timestamp};
-use crate::gate::traffic::TrafficFinding;
 use crate::gate::{PreflightResult, Sample, SeriesKey, SeriesName};
 use crate::model::run::subject::Subject;
 use crate::model::{Attempt, Inputs, MemberPhase, MemberRecord, Run};
@@ -226,9 +225,10 @@ pub(crate) fn find_delay<'a>(view: RunView<'a>, name: &MemberName) -> Option<Mem
 
 /// Returns whether a member waits for its retry because its answers were missing.
 fn has_failed_by_silence(run: &Run, name: &MemberName, inputs: &Inputs) -> bool {
-    inputs.evidence.samples_of(name).any(|(_, sample)| {
-        sample.history.analysis == run.analysis_id() && sample.history.traffic.finding == TrafficFinding::Lost
-    })
+    inputs
+        .evidence
+        .samples_of(name)
+        .any(|(_, sample)| sample.history.analysis == run.analysis_id() && sample.has_failed_by_silence())
 }
 
 /// Returns a series of a member that has not passed its first measurements after a pause that `ends_at` this time.

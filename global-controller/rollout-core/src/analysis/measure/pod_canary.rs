@@ -85,15 +85,18 @@ struct EarlierRequests {
 }
 
 impl EarlierRequests {
+    fn client_errors(self) -> f64 {
+        self.requests.map_or(0.0, |requests| (requests.total - requests.failed - self.successful).max(0.0))
+    }
+
     /// Replaces the baseline of all pods with that of a `StatefulSet`'s canary pods.
     fn to_shard_context(self, context: &SeriesContext) -> Option<SeriesContext> {
         let whole = context.baseline?;
         let requests = self.requests.unwrap_or_default();
-        let client_errors = (requests.total - requests.failed - self.successful).max(0.0);
         let own = BaselinePeriod {
             requests,
             successful_rate: whole.successful_rate * requests.total / whole.requests.total,
-            client_error_rate: client_errors / TimeDelta::from_secs(whole.seconds).as_secs_f64(),
+            client_error_rate: self.client_errors() / TimeDelta::from_secs(whole.seconds).as_secs_f64(),
             duration: self.duration,
             ..whole
         };
@@ -101,7 +104,7 @@ impl EarlierRequests {
         Some(SeriesContext { baseline: Some(own), pods: ObservedPods::Same, is_quiet, ..*context })
     }
 
-    /// Lowers the baseline of a whole workload where that already missed it before the canary.
+    /// Corrects the baseline of a whole workload by what it did just before its canary or its update.
     fn to_workload_context(self, mut context: SeriesContext, metric: &Metric) -> SeriesContext {
         let rate = self.successful / metric.schedule.rate_window().as_secs_f64();
         context.rate_before_update = Some(rate);
@@ -113,8 +116,7 @@ impl EarlierRequests {
                 && context.scope == PodScope::Updated
                 && baseline.has_outdated_traffic(context.assigned_at)
             {
-                let client_errors = (requests.total - requests.failed - self.successful).max(0.0);
-                baseline.client_error_rate = client_errors / metric.schedule.rate_window().as_secs_f64();
+                baseline.client_error_rate = self.client_errors() / metric.schedule.rate_window().as_secs_f64();
                 baseline.successful_rate = rate;
                 baseline.at = context.assigned_at;
                 context.is_baseline_stale = false;

@@ -10,7 +10,6 @@ use super::timing::TWO_SCRAPES;
 use crate::common::{MemberName, TimeDelta, Timestamp};
 use crate::gate::baseline::{BaselinePeriod, COMPARABLE_FOR, Discovery};
 use crate::gate::evidence::check::CheckPhase;
-use crate::gate::traffic::TrafficFinding;
 use crate::gate::{DataEnd, Metric, QueryEvidence, Sample, SeriesKey, SeriesName, View};
 use crate::model::pod_canary::MeasuredCanary;
 use crate::model::run::subject::Subject;
@@ -179,7 +178,7 @@ impl Series<'_> {
 
     /// Returns whether the series has failed, and the only evidence is that answers are missing.
     pub(crate) fn has_failed_by_silence(&self) -> bool {
-        self.latest.is_some_and(|latest| latest.history.traffic.finding == TrafficFinding::Lost)
+        self.latest.is_some_and(Sample::has_failed_by_silence)
     }
 
     /// Returns whether the series has all the measurements that the pause needs, and the last one is current.

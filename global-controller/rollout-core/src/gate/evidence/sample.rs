@@ -8,7 +8,7 @@ use crate::common::{MemberName, RunNumber, Timestamp, format};
 use crate::gate::baseline::{Discovery, Slowness};
 use crate::gate::finding::Finding;
 use crate::gate::success_rate::Bursts;
-use crate::gate::traffic::TrafficTest;
+use crate::gate::traffic::{TrafficFinding, TrafficTest};
 use crate::gate::{Query, RateTest, Rule};
 
 /// The maximum number of queries stored for display: both queries of a success rate.
@@ -215,6 +215,11 @@ impl Sample {
                 slowness.is_some() || finding == Finding::LostTraffic || (finding == Finding::Suspect && has_errors)
             }
         }
+    }
+
+    /// Returns whether the latest measurement has failed, and the only evidence is that answers are missing.
+    pub(crate) fn has_failed_by_silence(&self) -> bool {
+        self.history.traffic.finding == TrafficFinding::Lost
     }
 
     pub(crate) fn check_phase(&self) -> Option<CheckPhase> {
