@@ -10,7 +10,7 @@ use super::queries::conventions::MEAN_SECONDS;
 use crate::common::TimeDelta;
 
 /// The share of the usual successful requests below which traffic has collapsed.
-pub(super) const COLLAPSED_SHARE: f64 = 0.2;
+pub(crate) const COLLAPSED_SHARE: f64 = 0.2;
 /// The share of the expected answers that must be missing. Ordinary traffic often dips by less.
 const SHORT_SHARE: f64 = 1.0 / 3.0;
 /// The share of the recent answers that must be missing for a shortfall to begin.

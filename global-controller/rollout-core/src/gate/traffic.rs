@@ -163,9 +163,21 @@ impl TrafficTest {
     }
 
     /// Returns whether a part of the answers is missing. A shortfall begins suddenly, and one lucky window does not end it.
-    fn is_short(&self, window: Responses, baseline: &BaselinePeriod, strictness: Strictness) -> bool {
+    fn is_short(
+        &self,
+        window: Responses,
+        baseline: &BaselinePeriod,
+        pods: ObservedPods,
+        strictness: Strictness,
+    ) -> bool {
+        // Load balancing gives a canary any share, and it may have renamed its metrics, so nothing is expected of it.
+        let share = match pods {
+            ObservedPods::Same => 1.0,
+            ObservedPods::WithCanary(share) => 1.0 - share,
+            ObservedPods::Canary(_) => return false,
+        };
         let answers = window.answered_by_all();
-        let expect = |rate| Expected::new(rate, window.seconds, baseline);
+        let expect = |rate: f64| Expected::new(rate * share, window.seconds, baseline);
         let has_begun = self.collapsed.seconds > 0.0 && strictness >= Strictness::Updated;
         let begins = strictness >= Strictness::Recent && expect(self.recent_rate).has_fallen(answers);
         (has_begun || begins) && expect(self.usual_rate).is_short(answers)
@@ -200,7 +212,7 @@ impl TrafficTest {
         let is_refusing = is_refusing_most || (has_lost_some && are_replacing);
         let least_share = if is_refusing_most && !self.has_served { REFUSED_SHARE } else { COLLAPSED_SHARE };
         let answered = window.answered();
-        let is_short = pods == ObservedPods::Same && self.is_short(window, baseline, strictness);
+        let is_short = self.is_short(window, baseline, pods, strictness);
         let has_collapsed = answered < least_share * expected || has_lost_some || is_short;
         if !has_collapsed || (self.has_served && !is_refusing && strictness < Strictness::Updated) {
             // Client errors that replace the answers little by little must not become the usual ones.

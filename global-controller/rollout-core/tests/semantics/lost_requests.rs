@@ -353,3 +353,10 @@ fn rule_82_morning_or_a_new_workload_is_no_drain() {
         sim.assert_fleet("RetryRequired", UNCHANGED);
     }
 }
+
+#[test]
+fn rule_90_loss_that_a_long_canary_causes_everywhere_does_not_become_the_usual_traffic() {
+    let mut sim = rollout("[{setWeight: 10, pods: 1, pause: 900}, {setWeight: 10, pause: 300}]", |_| usual());
+    sim.serve(3600, |_| usual().times(0.5));
+    sim.assert_fleet("TrafficDropped", FIRST_UPDATED);
+}

@@ -73,6 +73,10 @@ fn judge_workload(
     if !expected.is_short(answers) || !expected.has_fallen(answers) || traffic.usual_rate <= MIN_RATE {
         return Hang::Unproven;
     }
+    // A canary with other metric names also lowers the count of its workload.
+    if measurement.context.scope == PodScope::Mixed && !expected.has_collapsed(answers) {
+        return Hang::Unproven;
+    }
     // A drain may have begun before the update. Or the old pods hang, and the revision is their fix.
     let earlier = measurement.context.rate_before_update.map(|rate| Expected::new(rate, window.seconds, baseline));
     if !traffic.has_served && earlier.is_some_and(|earlier| !earlier.is_short(answers)) {

@@ -11,7 +11,7 @@ use crate::analysis::series::state::PodScope;
 use crate::common::TimeDelta;
 use crate::gate::baseline::COMPARABLE_FOR;
 use crate::gate::finding::Finding;
-use crate::gate::shortfall::OtherCause;
+use crate::gate::shortfall::{COLLAPSED_SHARE, OtherCause};
 use crate::gate::traffic::{COLLAPSE_PERIOD, Responses, SIGNIFICANT_REQUESTS, Strictness, TrafficFinding, TrafficTest};
 use crate::gate::usual_shares::count_unusual;
 use crate::gate::{Requests, SeriesHistory};
@@ -133,8 +133,8 @@ fn find_strictness(Measurement { context, age, .. }: &Measurement<'_>) -> Strict
         Strictness::Unchanged
     } else if context.is_updating() {
         Strictness::Updating
-    } else if *age > COMPARABLE_FOR || context.is_in_window() || context.scope != PodScope::Updated {
-        // Load balancing gives a canary any share, and one that has renamed its metrics lowers those of its workload.
+    } else if *age > COMPARABLE_FOR || context.is_in_window() || context.scope == PodScope::Canary {
+        // The clients of a StatefulSet's pod may have moved to the others when it restarted.
         Strictness::Updated
     } else {
         Strictness::Recent
@@ -154,7 +154,9 @@ fn judge_traffic(
     let is_dip = has_new_client_errors && responses.successful > traffic.usual_rate * responses.seconds / 2.0;
     // A revision can rename its own metrics, but not those of the old pods. Unless other clusters have got their users, removing
     // the canary is the cheapest way to find out whether it has hung them.
+    let has_collapsed = responses.answered_by_all() < COLLAPSED_SHARE * traffic.usual_rate * responses.seconds;
     let has_hung_old_pods = context.scope == PodScope::Mixed
+        && (has_collapsed || has_new_client_errors)
         && measurement.has_full_window()
         && !traffic.has_gap
         && traffic.other_cause != Some(OtherCause::Moved);
