@@ -63,9 +63,20 @@ fn format_releases(releases: &[Release]) -> String {
     lines.concat()
 }
 
+fn list_synthetic_sections<'a>() -> Vec<Section<'a>> {
+    vec![
+        synthetic::list_good_releases(),
+        synthetic::list_outages(),
+        synthetic::list_warm_ups(),
+        lost_requests::list_lookalikes(),
+        lost_requests::list_lost_requests(),
+        synthetic::list_bad_releases(),
+    ]
+}
+
 pub fn write_report(out: &Path) {
     let traces = read_variable("TRACES").map(|dir| Traces::read(Path::new(&dir)));
-    let sections = traces.as_ref().map_or_else(synthetic::list_sections, recorded::list_sections);
+    let sections = traces.as_ref().map_or_else(list_synthetic_sections, recorded::list_sections);
     let releases = run_releases(&sections, &read_variable("ONLY").unwrap_or_default());
     if let Some(file) = read_variable("RELEASES") {
         std::fs::write(file, format_releases(&releases)).unwrap();

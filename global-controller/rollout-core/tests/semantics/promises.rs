@@ -210,6 +210,12 @@ fn rule_93_cordon_does_not_excuse_a_retry_that_has_started() {
     search(12, 1126..1127);
 }
 
+/// The release hangs the old pods, which drain for an hour and still have half of the clients.
+#[test]
+fn rule_92_hang_of_the_draining_pods_is_a_reason_to_roll_back() {
+    search(0, 2069..2070);
+}
+
 /// `SEED` and `SCENARIOS` choose the scenarios. `SCENARIO=N LOG=1` prints the measurements and decisions of one.
 #[test]
 #[ignore = "make test-long"]

@@ -333,7 +333,7 @@ impl<'a> Release<'a> {
                 count_harm(outcome, symptom, usual_requests);
             }
             let Experience { harm, requests, has_errors, is_slow } = &mut felt[cluster_index(pods.member)];
-            *has_errors |= load.server_errors > 0.0;
+            *has_errors |= load.server_errors > 0.0 || matches!(fault, Some(Symptom::Lost(..)));
             if !pods.is_draining {
                 let symptoms = fault.into_iter().chain(service.find_outage(pods).map(|outage| &outage.symptom));
                 *requests += symptoms.clone().map(Symptom::hit_share).fold(0.0, f64::max) * usual_requests;

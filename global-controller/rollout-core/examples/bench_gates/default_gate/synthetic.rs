@@ -2,7 +2,6 @@
 
 use std::sync::LazyLock;
 
-use super::lost_requests::{list_lookalikes, list_lost_requests};
 use super::page::{Column, Section};
 use crate::service_model::background::{self, DAY, Position, Row};
 use crate::service_model::faults::{Course, Outage, Reach, Service, Symptom};
@@ -36,17 +35,6 @@ pub static CALM: LazyLock<Vec<Row>> = LazyLock::new(|| background::calm(&mut Ran
 static BURSTY: LazyLock<Vec<Row>> = LazyLock::new(|| background::bursty(&mut Random(1)));
 static SPIKY: LazyLock<Vec<Row>> = LazyLock::new(|| background::spiky(&mut Random(1)));
 
-pub fn list_sections<'a>() -> Vec<Section<'a>> {
-    vec![
-        list_good_releases(),
-        list_outages(),
-        list_warm_ups(),
-        list_lookalikes(),
-        list_lost_requests(),
-        list_bad_releases(),
-    ]
-}
-
 /// Adds good releases on fleets of each size, whose clusters replay separate parts of a series.
 pub fn add_fleets<'a>(section: &mut Section<'a>, title: &str, path: &str, rows: &'a [Row]) {
     for (clusters, releases) in FLEETS {
@@ -60,7 +48,7 @@ pub fn add_fleets<'a>(section: &mut Section<'a>, title: &str, path: &str, rows: 
     }
 }
 
-fn list_good_releases<'a>() -> Section<'a> {
+pub fn list_good_releases<'a>() -> Section<'a> {
     let prose = "The *calm* service has 10 requests per second on each cluster. The *bursty* one has 1.6, errors that come in bursts, and a
 five-minute outage every day. The duration of the *spiky* one was fitted to a month of a production Java service.";
     let mut section = Section::new("Good releases", prose, &GOOD_COLUMNS);
@@ -76,7 +64,7 @@ five-minute outage every day. The duration of the *spiky* one was fitted to a mo
     section
 }
 
-fn list_outages<'a>() -> Section<'a> {
+pub fn list_outages<'a>() -> Section<'a> {
     let prose = "The service is calm. The incident starts at a random time in the first three pauses.";
     let columns = [Column::Releases, Column::Passed, Column::Rejected, Column::NeedsPerson, Column::EnteredHolding];
     let mut section = Section::new("Good releases that meet an unrelated incident", prose, &columns);
@@ -108,7 +96,7 @@ fn list_rows(slowdown: impl Fn(f64) -> f64) -> Vec<Row> {
     (0..2 * DAY).step_by(10).map(row).collect()
 }
 
-fn list_warm_ups<'a>() -> Section<'a> {
+pub fn list_warm_ups<'a>() -> Section<'a> {
     let prose = "Rows with a rollback window use three clusters. `initialDelay` covers a longer warm-up.";
     let mut section =
         Section::new("Good releases with a warm-up or a daily cycle", prose, &[Column::Passed, Column::Rejected]);
@@ -150,7 +138,7 @@ fn run_day(slowdown: impl Fn(f64) -> f64, random: &mut Random) -> Outcome {
     rollout.run(Service::new(rollout.draw_traffic(&list_rows(slowdown), Position::Shared(0), random)))
 }
 
-fn list_bad_releases<'a>() -> Section<'a> {
+pub fn list_bad_releases<'a>() -> Section<'a> {
     let prose = "The service is calm. Requests are those that the fault has hurt, on average, until 15 minutes after the first alert: a person is
 assumed to end the harm then. A request that hangs has failed. The busiest cluster has 60% of the traffic. An intermittent fault shows for
 one minute in five, and a lasting one goes on for 20 minutes after its rollback.";
