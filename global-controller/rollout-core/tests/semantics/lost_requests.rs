@@ -360,3 +360,10 @@ fn rule_90_loss_that_a_long_canary_causes_everywhere_does_not_become_the_usual_t
     sim.serve(3600, |_| usual().times(0.5));
     sim.assert_fleet("TrafficDropped", FIRST_UPDATED);
 }
+
+#[test]
+fn rule_82_partial_hang_of_a_workload_that_is_a_minute_old_is_rolled_back() {
+    let mut sim = rollout(WAVES, |pods| if pods.elapsed < 560 { Load::default() } else { usual() });
+    sim.serve_until(900, has_ended, release(usual(), usual().times(0.3)));
+    sim.assert_fleet("RetryRequired", UNCHANGED);
+}

@@ -23,8 +23,8 @@ const MIN_CURRENT_RATE: f64 = MIN_RATE;
 /// The share of the average traffic above which the rate between two scrapes is only noise.
 const FALLEN_SHARE: f64 = 0.7;
 
-/// The share of a period's requests in its last minute from which its traffic has only just begun.
-const NEW_SHARE: f64 = 0.9;
+/// The share of a period's requests in its last minutes from which its traffic has only just begun.
+pub(super) const NEW_SHARE: f64 = 0.9;
 
 /// What a preflight shows about one series.
 pub(crate) struct BaselineReading {

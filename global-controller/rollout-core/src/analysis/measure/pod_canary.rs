@@ -2,6 +2,7 @@
 
 use crds::Verdict;
 
+use super::baseline::NEW_SHARE;
 use super::measurement::Measurement;
 use super::reading::{ErrorReading, QuietReading, Unusable};
 use super::requests::count_requests;
@@ -107,7 +108,9 @@ impl EarlierRequests {
     /// Corrects the baseline of a whole workload by what it did just before its canary or its update.
     fn to_workload_context(self, mut context: SeriesContext, metric: &Metric) -> SeriesContext {
         let rate = self.successful / metric.schedule.rate_window().as_secs_f64();
-        context.rate_before_update = Some(rate);
+        // A window that has all requests of the baseline may begin before the first of them, so its rate shows no fall.
+        let is_new = context.baseline.is_some_and(|baseline| self.successful >= NEW_SHARE * baseline.requests.total);
+        context.rate_before_update = (!is_new).then_some(rate);
         let Some(requests) = self.requests else { return context };
         context.before_update = Some(requests).filter(|requests| requests.total > 0.0);
         if let Some(baseline) = &mut context.baseline {
@@ -120,7 +123,7 @@ impl EarlierRequests {
                 baseline.successful_rate = rate;
                 baseline.at = context.assigned_at;
                 context.is_baseline_stale = false;
-            } else if context.scope == PodScope::Mixed && rate < baseline.successful_rate / 2.0 {
+            } else if context.scope == PodScope::Mixed && !is_new && rate < baseline.successful_rate / 2.0 {
                 baseline.successful_rate = rate;
             }
             let limit = baseline.duration.zip(metric.rule.max_slowdown());

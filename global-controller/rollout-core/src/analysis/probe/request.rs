@@ -150,7 +150,7 @@ pub(crate) struct SeriesContext {
     pub pods: ObservedPods,
     /// The requests to a whole workload in the last window before its canary, if it had any.
     pub before_update: Option<Requests>,
-    /// The successful requests per second in that window, if it was measured.
+    /// The successful requests per second in that window, if it was measured and the workload is older.
     pub rate_before_update: Option<f64>,
     /// Whether the canary is expected to get so few requests that only gross faults are checked (rule 90).
     pub is_quiet: bool,
