@@ -9,7 +9,7 @@ const TOLERATED_FACTOR: f64 = 1.5;
 /// The standard deviations by which chance may raise its count.
 const TOLERATED_DEVIATIONS: f64 = 2.0;
 
-/// The shares of all requests, from 0 to 1.
+/// The highest shares of all requests, from 0 to 1, that are consistent with a baseline.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct UsualShares {

@@ -367,3 +367,10 @@ fn rule_82_partial_hang_of_a_workload_that_is_a_minute_old_is_rolled_back() {
     sim.serve_until(900, has_ended, release(usual(), usual().times(0.3)));
     sim.assert_fleet("RetryRequired", UNCHANGED);
 }
+
+#[test]
+fn rule_82_short_baseline_that_has_missed_most_of_the_usual_timeouts_fails_nothing() {
+    let mut sim = rollout(WAVES, |pods| if pods.elapsed < 590 { Load::default() } else { usual().unanswered(0.02) });
+    sim.serve_until(1200, has_ended, |_| usual().unanswered(0.05));
+    sim.assert_fleet("done", UPDATED);
+}

@@ -187,7 +187,9 @@ impl RateResults<'_> {
         let good = period.requests.total - period.requests.failed;
         let answered = results.count(QueryName::Answered(Span::Window));
         let client_errors = (answered.unwrap_or(good) - successful).max(0.0);
-        let share = |requests: f64| (requests / period.requests.total).clamp(0.0, 1.0);
+        // Two timeouts in a baseline of 100 requests may be a usual share of 5%.
+        let total = period.requests.total;
+        let share = |requests: f64| wilson::interval(requests.clamp(0.0, total), total).1;
         let shares = answered.zip(results.count(QueryName::Direct)).map(|(answered, direct)| UsualShares {
             unanswered: share(good - answered),
             redirects: share(successful - direct),
