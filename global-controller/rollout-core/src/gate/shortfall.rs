@@ -9,8 +9,6 @@ use super::baseline::{BaselinePeriod, median};
 use super::queries::conventions::MEAN_SECONDS;
 use crate::common::TimeDelta;
 
-/// The share of the usual successful requests below which traffic has collapsed.
-pub(crate) const COLLAPSED_SHARE: f64 = 0.2;
 /// The share of the expected answers that must be missing. Ordinary traffic often dips by less.
 const SHORT_SHARE: f64 = 1.0 / 3.0;
 /// The share of the recent answers that must be missing for a shortfall to begin.
@@ -63,10 +61,6 @@ impl Expected {
     /// Returns whether too many answers are missing.
     pub fn is_short(self, answers: f64) -> bool {
         self.answers - answers > SHORT_SHARE * self.answers
-    }
-
-    pub fn has_collapsed(self, answers: f64) -> bool {
-        answers < COLLAPSED_SHARE * self.answers
     }
 
     /// Returns whether the answers are clearly fewer, and chance does not explain that.

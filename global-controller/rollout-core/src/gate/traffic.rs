@@ -6,9 +6,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::baseline::BaselinePeriod;
-use super::shortfall::{COLLAPSED_SHARE, Expected, OtherCause};
+use super::shortfall::{Expected, OtherCause};
 use crate::common::TimeDelta;
 
+/// The share of the usual successful requests below which traffic has collapsed.
+const COLLAPSED_SHARE: f64 = 0.2;
 /// Replaces [`COLLAPSED_SHARE`] if client errors have been the majority since the update. Probes on an unknown path keep succeeding.
 const REFUSED_SHARE: f64 = 0.5;
 /// The rise in the share of client errors from which they may have taken the place of successful requests.
@@ -160,6 +162,11 @@ impl TrafficTest {
     /// Returns whether the answers have been missing for minutes.
     pub fn has_dropped(&self) -> bool {
         matches!(self.finding, TrafficFinding::Dropped | TrafficFinding::Lost)
+    }
+
+    /// Returns whether all pods together have lost nearly all of their answers in a `window`.
+    pub fn has_collapsed(&self, window: Responses) -> bool {
+        window.answered_by_all() < COLLAPSED_SHARE * self.usual_rate * window.seconds
     }
 
     /// Returns whether a part of the answers is missing. A shortfall begins suddenly, and one lucky window does not end it.

@@ -74,7 +74,7 @@ fn judge_workload(
         return Hang::Unproven;
     }
     // A canary with other metric names also lowers the count of its workload.
-    if measurement.context.scope == PodScope::Mixed && !expected.has_collapsed(answers) {
+    if measurement.context.scope == PodScope::Mixed && !traffic.has_collapsed(window) {
         return Hang::Unproven;
     }
     // A drain may have begun before the update. Or the old pods hang, and the revision is their fix.
@@ -83,7 +83,7 @@ fn judge_workload(
         return Hang::Unproven;
     }
     // After a long update, the time of day explains a part of the loss.
-    if !traffic.has_served && measurement.at > baseline.at + CURRENT_FOR && !expected.has_collapsed(answers) {
+    if !traffic.has_served && measurement.at > baseline.at + CURRENT_FOR && !traffic.has_collapsed(window) {
         return Hang::Unproven;
     }
     let has_lasted = measurement.has_two_scrapes() && traffic.missing_seconds(window) >= MISSING_SECONDS;

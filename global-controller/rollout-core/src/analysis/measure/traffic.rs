@@ -11,7 +11,7 @@ use crate::analysis::series::state::PodScope;
 use crate::common::TimeDelta;
 use crate::gate::baseline::COMPARABLE_FOR;
 use crate::gate::finding::Finding;
-use crate::gate::shortfall::{COLLAPSED_SHARE, OtherCause};
+use crate::gate::shortfall::OtherCause;
 use crate::gate::traffic::{COLLAPSE_PERIOD, Responses, SIGNIFICANT_REQUESTS, Strictness, TrafficFinding, TrafficTest};
 use crate::gate::usual_shares::count_unusual;
 use crate::gate::{Requests, SeriesHistory};
@@ -154,9 +154,8 @@ fn judge_traffic(
     let is_dip = has_new_client_errors && responses.successful > traffic.usual_rate * responses.seconds / 2.0;
     // A revision can rename its own metrics, but not those of the old pods. Unless other clusters have got their users, removing
     // the canary is the cheapest way to find out whether it has hung them.
-    let has_collapsed = responses.answered_by_all() < COLLAPSED_SHARE * traffic.usual_rate * responses.seconds;
     let has_hung_old_pods = context.scope == PodScope::Mixed
-        && (has_collapsed || has_new_client_errors)
+        && (traffic.has_collapsed(responses) || has_new_client_errors)
         && measurement.has_full_window()
         && !traffic.has_gap
         && traffic.other_cause != Some(OtherCause::Moved);
