@@ -514,6 +514,6 @@ fn cluster_secrets_and_application_set(playground: &Playground, repository: &str
 
 /// Returns the paths of the Argo CD CRDs in its Go module.
 async fn crd_files() -> Vec<PathBuf> {
-    let dir = gitops::module("argo-cd", "github.com/argoproj/argo-cd/v2").await.join("manifests/crds");
+    let dir = gitops::module("argo-cd", "github.com/argoproj/argo-cd/v3").await.join("manifests/crds");
     ["application", "applicationset", "appproject"].map(|name| dir.join(format!("{name}-crd.yaml"))).into()
 }

@@ -48,7 +48,7 @@ pub(super) async fn build(
         let launch = Launch::new("nice").args(["-n", "19"]).arg(&go).args(arguments);
         let launch = launch.env("CGO_ENABLED", "0").env("GOWORK", "off").dir(source);
         // These modules need a newer Go toolchain, which Go downloads automatically.
-        let launch = if matches!(origin, Origin::Flux | Origin::VictoriaMetrics) {
+        let launch = if matches!(origin, Origin::ArgoCd | Origin::Flux | Origin::VictoriaMetrics) {
             launch.env("GOTOOLCHAIN", "auto")
         } else {
             launch

@@ -133,7 +133,7 @@ impl Tool {
             Self::Crane => (0, 20),
             Self::DockerRegistry => (2, 8),
             Self::ArgocdApplicationController | Self::ArgocdApplicationsetController | Self::ArgocdRepoServer => {
-                (2, 14)
+                (3, 2)
             }
             Self::Miniredis => (2, 33),
             Self::ArgoRollouts => (1, 9),

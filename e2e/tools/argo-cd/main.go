@@ -10,9 +10,9 @@ import (
 	"syscall"
 
 	"github.com/alicebob/miniredis/v2"
-	controller "github.com/argoproj/argo-cd/v2/cmd/argocd-application-controller/commands"
-	sets "github.com/argoproj/argo-cd/v2/cmd/argocd-applicationset-controller/commands"
-	repositories "github.com/argoproj/argo-cd/v2/cmd/argocd-repo-server/commands"
+	controller "github.com/argoproj/argo-cd/v3/cmd/argocd-application-controller/commands"
+	sets "github.com/argoproj/argo-cd/v3/cmd/argocd-applicationset-controller/commands"
+	repositories "github.com/argoproj/argo-cd/v3/cmd/argocd-repo-server/commands"
 	"github.com/spf13/cobra"
 )
 
