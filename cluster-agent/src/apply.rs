@@ -6,7 +6,9 @@
 //!
 //! Every assignment carries a fence ([`crds::Fence`]), a fencing token that orders the assignments for one target.
 
+mod application;
 pub(crate) mod argo_rollouts;
+mod assess;
 pub mod change_log;
 pub mod contention;
 mod deletion;
@@ -16,10 +18,11 @@ pub mod drift_events;
 mod dry_run;
 mod enforce;
 pub mod errors;
+pub(crate) mod gitops_settings;
 mod helm_release;
 pub mod images;
 pub mod manifests;
-mod ownership;
+pub(crate) mod ownership;
 pub mod plan;
 pub(crate) mod pod_canary;
 pub mod policy;

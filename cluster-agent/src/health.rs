@@ -3,6 +3,7 @@
 //! This file derives a workload's [`Health`] from its status, without I/O. For a `DaemonSet`, the counts already
 //! exclude unusable nodes. The [`inspector`] reads the nodes, pods and Events that an assessment needs.
 
+pub mod argo_cd;
 pub mod baseline;
 pub mod builds;
 pub mod causes;
@@ -16,6 +17,7 @@ pub mod gitops;
 pub mod inspector;
 pub mod live_objects;
 pub mod nodes;
+pub mod old_faults;
 pub mod outage;
 mod pod_canary;
 pub mod pods;
@@ -171,7 +173,7 @@ pub fn keeps_last_deployment(object: &Value) -> bool {
         return object["status"]["artifact"].is_object()
             && !readiness::readiness_of(object, None).is_ready_or_unchecked();
     }
-    readiness::rules::argo::keeps_last_sync(object)
+    argo_cd::keeps_last_sync(object)
 }
 
 #[cfg(test)]

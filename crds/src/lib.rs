@@ -77,7 +77,9 @@ pub use v1alpha1::assignment::pod_state::{PodState, RecentCrash};
 pub use v1alpha1::assignment::revision_pods::RevisionPods;
 pub use v1alpha1::assignment::workload_records::build::ContainerBuild;
 pub use v1alpha1::assignment::workload_records::fingerprint::RevisionFingerprint;
-pub use v1alpha1::assignment::workload_records::{RestartRate, UpdateProgress, WorkloadBaseline, WorkloadRecords};
+pub use v1alpha1::assignment::workload_records::{
+    RestartRate, UnreadyObject, UpdateProgress, WorkloadBaseline, WorkloadRecords,
+};
 pub use v1alpha1::assignment::workload_summary::WorkloadSummary;
 pub use v1alpha1::assignment::{
     AssignedRollout, AssignedWorkload, Cause, Fence, Intent, PreviousState, ReportOutcome, RetainedObjects,

@@ -5,6 +5,7 @@
 
 #![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used, missing_docs)]
 
+mod argo_cd_syncs;
 #[path = "clusters/common/mod.rs"]
 mod common;
 mod gitops_example;
@@ -44,9 +45,9 @@ struct ArgoCd {
 /// Where Argo CD stores the health of each resource.
 #[derive(Clone, Copy, PartialEq)]
 enum ResourceHealth {
-    /// The default of Argo CD 2.
+    /// With `controller.resource.health.persist`.
     InApplication,
-    /// The default of Argo CD 3.
+    /// The default.
     InCache,
 }
 
@@ -96,15 +97,24 @@ async fn example_converges_on_the_accepted_version_with_real_argo_cd() {
     let files = ["bootstrap.yaml", "hub/applicationset.yaml"];
     let example = Example::publish(&playground, "argo-cd", "hub/rollout.yaml", &files).await;
     let path = |file: &str| example.dir.join(file).display().to_string();
-    hub.ok(&["patch", "configmap", "argocd-cm", "-n", NAMESPACE, "--patch-file", &path("health-check.yaml")])
-        .await
-        .unwrap();
+    patch_keeps_other_settings(&hub, &path("health-check.yaml")).await;
     hub.ok(&["apply", "-f", &path("bootstrap.yaml")]).await.unwrap();
 
     example.run(&CentralArgoCd(&playground)).await;
     cluster_with_exec_credentials_can_be_enrolled_later(&playground).await;
     argo_cd.stop().await;
     stop_fleet(playground).await;
+}
+
+/// Applies the guide's patch to an `argocd-cm` that already has a setting and a health check.
+async fn patch_keeps_other_settings(hub: &Kubectl, file: &str) {
+    let existing = json!({"url": "https://argocd.example.com",
+                          "resource.customizations.health.example.com_Widget": "return {status = 'Healthy'}"});
+    let patch = ["patch", "configmap", "argocd-cm", "-n", NAMESPACE, "-o=jsonpath={.data}"];
+    hub.ok(&[&patch[..], &["-p", &json!({"data": existing}).to_string()]].concat()).await.unwrap();
+    let mut data: Value = hub.ok(&[&patch[..], &["--patch-file", file]].concat()).await.unwrap().parse().unwrap();
+    data.as_object_mut().unwrap().retain(|key, _| !key.ends_with("_ClusterScopeRollout"));
+    assert_eq!(data, existing);
 }
 
 /// Returns the Secret of a cluster whose token comes from a command, as on EKS and GKE.

@@ -8,6 +8,7 @@
 #[path = "clusters/common/mod.rs"]
 mod common;
 mod flux_install;
+mod flux_sources;
 mod gitops_example;
 mod gitops_sync;
 mod helm_release;
@@ -491,12 +492,7 @@ impl BlockedApp<'_> {
     }
 
     async fn wait_for_hold(&self, text: &str) {
-        let status = wait_for_status(self.playground, &self.name, &format!("to hold with '{text}'"), |status| {
-            let waiting = status.waiting_on.as_ref();
-            waiting.is_some_and(|waiting| waiting.reason.as_str() == "UpdateBlocked" && waiting.message.contains(text))
-        })
-        .await;
-        assert!(status.quarantined_revisions.is_empty(), "{status:#?}");
+        gitops::wait_for_hold(self.playground, &self.name, "UpdateBlocked", text).await;
     }
 
     async fn pods(&self) -> Pods {

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use crds::permissions::RequiredPermissions;
 use crds::pod_canary::{is_stateful_set, is_supported_kind};
-use crds::{CanaryPods, Manifest, ObjectRef, PayloadFinding, PayloadQuery, QueryResult, Verdict, WorkloadKind};
+use crds::{
+    AssignedFields, CanaryPods, Manifest, ObjectRef, PayloadFinding, PayloadQuery, QueryResult, Verdict, WorkloadKind,
+};
 use field_ownership::handover::helm_release;
 use field_ownership::pod_canary::without_canary;
 use kube::api::DynamicObject;
@@ -13,9 +15,12 @@ use prometheus_query::with_causes;
 use serde_json::{Value, json};
 
 use crate::apply::argo_rollouts;
+use crate::apply::desired::fields::desired_patch;
 use crate::apply::errors::Error;
+use crate::apply::gitops_settings::{Change, check_automation};
 use crate::apply::images::field_manager_name;
 use crate::apply::manifests::permissions::PermissionCheck;
+use crate::apply::ownership::gitops::list_pointers;
 use crate::apply::pod_canary::support::{find_live_autoscaler, find_obstacle};
 use crate::apply::policy::Policy;
 use crate::cluster;
@@ -33,7 +38,9 @@ pub(super) async fn check_payload(client: &Client, policy: &Policy, query: &Payl
     let permissions = PermissionCache::default();
     let check = PermissionCheck { client, policy, kinds: &kinds, permissions: &permissions };
     let result = match query {
-        PayloadQuery::Images { object, .. } | PayloadQuery::Fields(object) => read_object(&check, object, query).await,
+        PayloadQuery::Images { object, .. } | PayloadQuery::Fields { object, .. } => {
+            read_object(&check, object, query).await
+        }
         PayloadQuery::Manifests(outlines) => check_manifests(&check, outlines).await,
     };
     let finding = match result {
@@ -47,11 +54,17 @@ pub(super) async fn check_payload(client: &Client, policy: &Policy, query: &Payl
 async fn check_manifests(check: &PermissionCheck<'_>, outlines: &[String]) -> Result<PayloadFinding, Error> {
     let mut required = RequiredPermissions::default();
     let mut workloads = Vec::new();
+    let mut doubt = None;
     for json in outlines {
         let manifest: Manifest = serde_json::from_str(json).map_err(|error| Error::Bundle(error.to_string()))?;
         let object = manifest.object();
         check.policy.check_object(&object)?;
         required.add(&manifest);
+        if object.is_application()
+            && let Err(obstacle) = check_automation(&manifest.0)
+        {
+            doubt = Some(format!("if its spec changes, {object} {obstacle}"));
+        }
         if (is_stateful_set(&object) || object.is_argo_rollout()) && workloads.len() < CanaryPods::MAX_WORKLOADS {
             objects::validate_reference(&object).map_err(Error::NotAllowed)?;
             workloads.push((object, manifest.0));
@@ -62,7 +75,7 @@ async fn check_manifests(check: &PermissionCheck<'_>, outlines: &[String]) -> Re
         check.kinds.find(check.client, object).await?;
     }
     match check.compare(&required).await? {
-        PayloadFinding::Allowed => check_workloads(check, workloads).await,
+        PayloadFinding::Allowed => check_workloads(check, workloads, doubt).await,
         finding => Ok(finding),
     }
 }
@@ -71,10 +84,10 @@ async fn check_manifests(check: &PermissionCheck<'_>, outlines: &[String]) -> Re
 async fn check_workloads(
     check: &PermissionCheck<'_>,
     workloads: Vec<(ObjectRef, Value)>,
+    mut doubt: Option<String>,
 ) -> Result<PayloadFinding, Error> {
     let PermissionCheck { client, kinds, .. } = *check;
     let mut obstacles = Vec::new();
-    let mut doubt = None;
     let mut autoscalers = AutoscalerCache::default();
     for (object, outline) in workloads {
         if let Some(obstacle) = find_live_autoscaler(client, &mut autoscalers, &object).await? {
@@ -170,9 +183,41 @@ async fn read_object(
         PayloadQuery::Images { rollout, images, .. } if is_plain => {
             predict_holds(client, object, json!(live), rollout, images).await?
         }
+        PayloadQuery::Fields { rollout, set, has_health_check, .. } => {
+            let fields = AssignedFields { object: object.clone(), set: set.clone() };
+            (predict_patch(client, &fields, &live, rollout, *has_health_check).await?, None)
+        }
         _ => (None, None),
     };
     Ok(PayloadFinding::Found { containers, release, conflict, obstacle })
+}
+
+/// Returns the conflict with Argo CD or Flux that a field patch would report.
+///
+/// # Errors
+///
+/// Returns [`Error::NotAllowed`] if a run would reject the patch.
+async fn predict_patch(
+    client: &Client,
+    fields: &AssignedFields,
+    live: &DynamicObject,
+    rollout: &str,
+    has_health_check: bool,
+) -> Result<Option<String>, Error> {
+    let object = &fields.object;
+    let owner = GitOpsOwner::from_metadata(&live.metadata);
+    let live = &json!(live);
+    let target = desired_patch(fields).map_err(Error::NotAllowed)?;
+    let next = &target.next_content(live);
+    let change = Change { object, requested: &target.manifest.unpack(), next };
+    if !has_health_check && let Err(obstacle) = change.check_patch(client).await? {
+        return Err(Error::NotAllowed(format!("{object} {obstacle}")));
+    }
+    let Some(owner) = owner.filter(|_| next != live) else { return Ok(None) };
+    let paths = &list_pointers(&target, live);
+    let manager = &field_manager_name(rollout);
+    let fields = FieldsToSet { object: (object.group(), &object.kind, &object.name), paths, manager };
+    Ok(owner.predict_conflict(client, fields).await)
 }
 
 /// Returns the conflict with Argo CD or Flux, and the obstacle to a pod canary that an update of `live` to `images` would report.

@@ -1,6 +1,6 @@
 //! Computes the desired state of a rollout's objects from the assignment and the stored state. No I/O.
 
-pub(super) mod fields;
+pub(crate) mod fields;
 pub(super) mod normalize;
 pub(super) mod order;
 pub(super) mod pins;

@@ -19,7 +19,7 @@ use super::errors::{Rejection, rejections};
 use super::ownership::takeover::{self, Adopter};
 use super::{MAX_CONCURRENCY, SyncContext};
 use crate::apply::errors::Error;
-use crate::apply::{Applier, argo_rollouts, state_machine};
+use crate::apply::{Applier, argo_rollouts, gitops_settings, state_machine};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
 use crate::cluster::objects::WriteMode;
@@ -122,7 +122,8 @@ impl Applier {
         if needs_dry_run {
             let predict = |object: &ObjectRef| results.next_content(object);
             let slow_rollbacks = Box::pin(argo_rollouts::preflight(&self.client, ctx, &predict)).await?;
-            results.rejected.extend(slow_rollbacks);
+            let obstacles = Box::pin(gitops_settings::preflight(&self.client, ctx, &predict)).await?;
+            results.rejected.extend(slow_rollbacks.into_iter().chain(obstacles));
         }
         results.rejected.extend(Box::pin(self.preflight_hooks(ctx)).await?);
         Ok(results)

@@ -3,81 +3,37 @@
 //! helm-controller checks them at most until its action ends, and with `disableWait` not at all.
 
 use crds::deletion::{KEEP_PATCH, Retention, is_protected_kind, may_have_dependents, may_own_data};
-use crds::{AssignedWorkload, Intent, Manifest, MeasuredWorkload, ObjectRef, WORKLOADS_ANNOTATION};
+use crds::{Intent, Manifest, MeasuredWorkload, ObjectRef, WORKLOADS_ANNOTATION};
 use serde_json::Value;
 
 use crate::apply::errors::Error;
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
-use crate::cluster::{limits, objects};
-use crate::health::footprint::{Footprint, MAX_MANAGED_WORKLOADS};
-use crate::health::gitops::{is_for_other_cluster, managed_objects, managed_workloads};
+use crate::health::footprint::Footprint;
+use crate::health::gitops::{managed_objects, managed_workloads};
 use crate::health::live_objects::{LiveObject, LiveObjects};
 use crate::health::readiness::{Readiness, items_at, string_at};
 
 impl Applier {
-    /// Assesses an object of the payload. A `HelmRelease` is ready only while its workloads are.
-    pub(super) async fn assess_object(
+    /// Assesses a `HelmRelease` for this cluster, which is ready only while its workloads are.
+    pub(super) async fn assess_release(
         &self,
         assignment: &Assignment,
-        object: &ObjectRef,
         kind: &Kind,
         value: Value,
     ) -> Result<LiveObject, Error> {
-        if !object.is_helm_release() || is_for_other_cluster(&value) {
-            return Ok(self.inspector.assess_object(assignment, value, kind).await?);
-        }
         let targets = managed_workloads(&value);
         let flux_waits = value["spec"]["upgrade"]["disableWait"] != true
             && !items_at(&value, "/spec/healthCheckExprs").any(|check| check["apiVersion"] == "apps/v1");
         let mut release = self.inspector.assess_object(assignment, value, kind).await?;
-        let mut unreadable = (targets.len() > MAX_MANAGED_WORKLOADS)
-            .then(|| format!("the release has more than {MAX_MANAGED_WORKLOADS}; set disableWait to false, and remove healthCheckExprs"));
-        for target in targets.iter().take(MAX_MANAGED_WORKLOADS) {
-            if let Err(denied) = self.policy.check_images(target) {
-                unreadable = Some(denied.to_string());
-                continue;
-            }
-            let live = limits::hold_packed(Box::pin(self.read_release_workload(assignment, target))).await?;
-            release.workloads.insert(&target.object(), live);
-        }
+        let unreadable = self.read_workloads(assignment, &targets, &mut release).await?;
         if release.readiness == Readiness::Ready {
-            let unchecked = if flux_waits { None } else { unreadable };
-            judge_workloads(&mut release, unchecked);
+            let remedy = "to rely on Flux, set disableWait to false, and remove healthCheckExprs";
+            release.judge_workloads(unreadable.filter(|_| !flux_waits).map(|cause| format!("{cause}; {remedy}")));
         }
         Ok(release)
     }
-
-    async fn read_release_workload(
-        &self,
-        assignment: &Assignment,
-        target: &AssignedWorkload,
-    ) -> Result<Option<LiveObject>, Error> {
-        let object = target.object();
-        let Some(kind) = self.kinds.find(&self.client, &object).await? else { return Ok(None) };
-        let Some(value) = objects::read(&self.client, &object, &kind).await? else { return Ok(None) };
-        Ok(Some(self.inspector.assess_object(assignment, value, &kind).await?))
-    }
-}
-
-/// Gives a release that Flux has applied the readiness of its worst workload. `unreadable` says why some are not checked.
-fn judge_workloads(release: &mut LiveObject, unreadable: Option<String>) {
-    let mut problems = Vec::new();
-    for (object, live) in &release.workloads.0 {
-        let Some(live) = live else {
-            problems.push(Readiness::InProgress(format!("{object} does not exist")));
-            continue;
-        };
-        release.footprint.replace_managed(object, &live.footprint);
-        release.is_partial |= live.is_partial;
-        if !live.readiness.is_ready_or_unchecked() {
-            problems.push(live.readiness.clone().map_message(|message| format!("{object}: {message}")));
-        }
-    }
-    problems.extend(unreadable.map(|cause| Readiness::Held(format!("the agent cannot check the workloads: {cause}"))));
-    let worst = problems.into_iter().min_by_key(|problem| matches!(problem, Readiness::Held(_)));
-    release.readiness = worst.unwrap_or(Readiness::Ready);
 }
 
 /// Returns the workloads of the releases that a `HelmRelease` is about to take over, so that their old faults are recorded.
@@ -126,13 +82,8 @@ fn list_kept_objects(release: &Value) -> Option<Vec<ObjectRef>> {
     }
     let is_named =
         |object: &ObjectRef| targets.iter().any(|one| one["kind"] == object.kind && one["name"] == object.name);
-    let objects = managed_objects(release).map(|[namespace, name, group, kind]| ObjectRef {
-        // Only the group matters.
-        api_version: format!("{group}/v1").trim_start_matches('/').to_owned(),
-        kind: kind.to_owned(),
-        namespace: namespace.to_owned(),
-        name: name.to_owned(),
-    });
+    let objects = managed_objects(release)
+        .map(|[namespace, name, group, kind]| ObjectRef::in_group(group, kind, namespace, name));
     Some(
         objects.filter(|object| is_protected_kind(object) || may_have_dependents(object) || is_named(object)).collect(),
     )

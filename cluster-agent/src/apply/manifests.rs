@@ -8,6 +8,7 @@ pub(super) mod hooks;
 mod inherit;
 mod leftovers;
 mod moves;
+mod old_faults;
 pub(crate) mod permissions;
 mod read;
 mod recreated;
@@ -79,6 +80,7 @@ impl Applier {
         match result {
             Ok((mut assessment, requeue_at)) => {
                 ctx.record_live_revision(&mut assessment);
+                ctx.report_old_faults(&mut assessment);
                 if let Some(observed) = &mut assessment.workload {
                     ctx.describe_previous_state(observed);
                     if assessment.outcome == ReportOutcome::Observed {
@@ -276,6 +278,7 @@ impl Applier {
             self.check_rollback(ctx).await?;
         }
         Box::pin(self.remember_patched(ctx)).await?;
+        Box::pin(self.steer_applications(ctx)).await?;
         // The old pods beside a canary still need the objects of their revision.
         let needs_prune =
             !ctx.desired.is_rollback && assignment.pod_limit().is_none() && !ctx.desired.to_prune.is_empty();
@@ -302,7 +305,7 @@ impl Applier {
         Ok((Box::pin(self.recover_stateful_sets(ctx, assessment)).await?, None))
     }
 
-    /// Deletes the stuck pods of the `StatefulSet`s in the payload and in its Helm releases.
+    /// Deletes the stuck pods of the `StatefulSet`s in the payload and in its Helm releases and Applications.
     async fn recover_stateful_sets(
         &self,
         ctx: &SyncContext<'_>,
@@ -328,9 +331,9 @@ impl Applier {
 }
 
 impl SyncContext<'_> {
-    /// Reassesses the objects whose readiness the rollout defines.
+    /// Reassesses the objects whose readiness the rollout defines, or that were unready before the update.
     async fn apply_readiness_overrides(&mut self) {
-        let checks = self.assignment.spec.manifests.as_ref().map_or(&[][..], |manifests| &manifests.health_check_exprs);
+        let checks = self.assignment.health_checks();
         let manifest_of = |object: &ObjectRef| {
             self.desired
                 .objects
@@ -340,5 +343,6 @@ impl SyncContext<'_> {
         };
         let rollout = &self.assignment.spec.rollout.name;
         inspector::apply_readiness_overrides(rollout, checks, manifest_of, &mut self.live_objects).await;
+        self.excuse_old_faults();
     }
 }

@@ -1,6 +1,6 @@
 //! Field ownership: taking fields over from other managers, and conflicts with `GitOps` controllers.
 
-mod gitops;
+pub(crate) mod gitops;
 pub(super) mod handover;
 #[cfg(test)]
 mod restore_test;

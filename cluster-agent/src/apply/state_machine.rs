@@ -41,6 +41,8 @@ pub struct Assessment {
     pub workload_records: Option<WorkloadRecords>,
     /// True if the update or rollback has come further than ever before, which restarts the deadline.
     pub has_progressed: bool,
+    /// The cause of a hold, should the update stall: every unready object had the same faults before it.
+    pub old_fault: Option<String>,
 }
 
 impl Assessment {
@@ -242,6 +244,7 @@ pub fn build_assessment(
         failure: None,
         workload_records: None,
         has_progressed: false,
+        old_fault: None,
     }
 }
 

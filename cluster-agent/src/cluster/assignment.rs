@@ -264,6 +264,24 @@ impl Assignment {
         self.workload_records().map_or(&[], |records| &records.baselines)
     }
 
+    /// Returns the faults that an object of any kind had before the update (rule 86).
+    pub fn find_old_faults(&self, object: &ObjectRef) -> Option<&crds::UnreadyObject> {
+        self.workload_records()?.unready_objects.iter().find(|record| record.object == object.key())
+    }
+
+    /// Returns true once the update has been healthy, or while the rollback is.
+    pub fn is_confirmed(&self) -> bool {
+        match self.effective_intent() {
+            Intent::Apply => self.healthy_at().is_some(),
+            _ => self.reported_outcome() == Some(ReportOutcome::Healthy),
+        }
+    }
+
+    /// Returns the rollout's own health checks.
+    pub fn health_checks(&self) -> &[crds::HealthCheckExpr] {
+        self.spec.manifests.as_ref().map_or(&[], |manifests| &manifests.health_check_exprs)
+    }
+
     /// Returns the builds that the pods ran before the update (rule 30).
     pub fn builds(&self) -> &[crds::ContainerBuild] {
         self.workload_records().map_or(&[], |records| &records.builds)

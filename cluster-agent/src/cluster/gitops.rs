@@ -61,6 +61,12 @@ pub fn is_gitops_manager(manager: &str) -> bool {
     [Application, HelmRelease, Kustomization].into_iter().any(|tool| tool.is_manager(manager))
 }
 
+/// Returns true if Argo CD syncs the Application by itself.
+pub fn is_automated(app: &Value) -> bool {
+    let automated = &app["spec"]["syncPolicy"]["automated"];
+    automated.is_object() && automated["enabled"] != false
+}
+
 impl GitOpsOwner {
     /// Determines the owner of the object with this metadata.
     pub fn from_metadata(metadata: &ObjectMeta) -> Option<Self> {
@@ -137,8 +143,8 @@ impl GitOpsOwner {
                 is_true(at("/spec/suspend")) || !corrects_helm_drift(object) || ignored
             }
             OwnerKind::Application => {
-                let self_heals = is_true(at("/spec/syncPolicy/automated/selfHeal"));
-                !self_heals
+                // Even without `selfHeal`, the sync of each commit applies all objects.
+                !is_automated(object)
                     || (respects_ignore_differences(object)
                         && array_items(at("/spec/ignoreDifferences"))
                             .any(|entry| application_ignores(entry, &self.subject, fields)))
@@ -324,10 +330,8 @@ mod tests {
         };
         assert!(ignores_fields(ARGO, &heals(", syncOptions: [RespectIgnoreDifferences=true]")), "{argo}");
         assert!(!ignores_fields(ARGO, &heals("")), "without RespectIgnoreDifferences a sync still reverts the field");
-        assert!(
-            ignores_fields(ARGO, "{syncPolicy: {automated: {}}}"),
-            "without selfHeal nothing is reverted automatically"
-        );
+        assert!(!ignores_fields(ARGO, "{syncPolicy: {automated: {}}}"), "the next commit reverts the field");
+        assert!(ignores_fields(ARGO, "{}") && ignores_fields(ARGO, "{syncPolicy: {automated: {enabled: false}}}"));
         let set = owner(SET).unwrap().conflict_message(fields);
         let (_, config) = set.split_once("To ignore the field, set spec.").unwrap();
         assert!(ignores_fields(SET, &format!("{{{config}}}")), "{set}");

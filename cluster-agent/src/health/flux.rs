@@ -3,6 +3,8 @@
 //! A source is ready only when all of its consumers have applied the new artifact. Otherwise a gate would measure the
 //! old version. Listing the consumers requires a client; the assessment is pure.
 
+mod indirect;
+
 use std::collections::BTreeSet;
 use std::slice;
 
@@ -10,6 +12,7 @@ use kube::api::{DynamicObject, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;
 
+pub(crate) use self::indirect::find_indirect_use;
 use super::readiness::{Readiness, condition, is_status_stale, items_at, readiness_of, string_at};
 use crate::cluster::json_object::JsonObject as _;
 use crate::cluster::list::{OnOversized, list_mapped};
@@ -18,7 +21,7 @@ use crate::cluster::{Error, resource};
 /// The API group of the sources that Flux objects read.
 pub(crate) const SOURCE_GROUP: &str = "source.toolkit.fluxcd.io";
 /// Source kinds whose artifacts other objects apply.
-const SOURCE_KINDS: [&str; 3] = ["GitRepository", "OCIRepository", "Bucket"];
+const SOURCE_KINDS: [&str; 4] = ["GitRepository", "OCIRepository", "Bucket", "HelmChart"];
 /// Kinds that consume a source, as (group, version, kind, plural). Charts precede the releases that use them.
 const CONSUMER_KINDS: [(&str, &str, &str, &str); 3] = [
     (SOURCE_GROUP, "v1", "HelmChart", "helmcharts"),
@@ -29,7 +32,7 @@ const CONSUMER_KINDS: [(&str, &str, &str, &str); 3] = [
 const POD_KINDS: [&str; 6] = ["Deployment", "StatefulSet", "DaemonSet", "Rollout", "HelmRelease", "Kustomization"];
 
 /// Returns true if the object is a Flux source.
-pub(super) fn is_source(object: &Value) -> bool {
+pub(crate) fn is_source(object: &Value) -> bool {
     let group = string_at(object, "/apiVersion").split('/').next();
     group == Some(SOURCE_GROUP) && SOURCE_KINDS.contains(&object.kind())
 }
@@ -69,13 +72,11 @@ pub(super) fn refine_readiness(object: &Value, readiness: Readiness) -> Readines
 }
 
 /// Lists the objects in the cluster that consume a source, directly, through a chart or through a Kustomization.
-pub(super) async fn list_consumers(client: &Client, source: &Value) -> Result<Vec<Value>, Error> {
+pub(crate) async fn list_consumers(client: &Client, source: &Value) -> Result<Vec<Value>, Error> {
     let mut consumers: Vec<Value> = Vec::new();
     for (group, version, kind, plural) in CONSUMER_KINDS {
         let resource = resource(group, version, kind, plural);
         let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
-        let charts: BTreeSet<String> =
-            consumers.iter().filter(|consumer| consumer.kind() == "HelmChart").map(qualified_name).collect();
         let summarize = |mut item: DynamicObject| {
             item.metadata.managed_fields = None;
             // The inventory lists every object that a consumer has applied. Only its workloads and namespaces matter.
@@ -94,7 +95,7 @@ pub(super) async fn list_consumers(client: &Client, source: &Value) -> Result<Ve
             object["kind"] = kind.into();
             let is_consumer =
                 ["/spec/sourceRef", "/spec/chartRef"].iter().any(|at| references_source(&object, at, source))
-                    || charts.contains(string_at(&object, "/status/helmChart"))
+                    || find_chart(&object, source, &consumers).is_some()
                     || is_nested_release(&object, &consumers);
             is_consumer.then_some(object)
         };
@@ -145,16 +146,13 @@ pub(super) fn has_attempted(consumer: &Value, source: &Value, consumers: &[Value
     let attempted = string_at(consumer, "/status/lastAttemptedRevision");
     match consumer.kind() {
         "Kustomization" if references_source(consumer, "/spec/sourceRef", source) => Some(attempted == revision),
+        "HelmRelease" if source.kind() == "HelmChart" && uses_chart(consumer, source) => Some(attempted == revision),
         "HelmRelease" if references_source(consumer, "/spec/chartRef", source) => {
             let digest = string_at(consumer, "/status/lastAttemptedRevisionDigest");
             Some(!digest.is_empty() && revision.ends_with(digest))
         }
         "HelmRelease" => {
-            let chart = consumers.iter().find(|chart| {
-                chart.kind() == "HelmChart"
-                    && references_source(chart, "/spec/sourceRef", source)
-                    && string_at(consumer, "/status/helmChart") == qualified_name(chart)
-            });
+            let chart = find_chart(consumer, source, consumers);
             // The source also waits for the Kustomization that applies a nested release.
             let Some(chart) = chart else { return is_nested_release(consumer, consumers).then_some(true) };
             let is_packaged = string_at(chart, "/status/observedSourceArtifactRevision") == revision;
@@ -162,6 +160,37 @@ pub(super) fn has_attempted(consumer: &Value, source: &Value, consumers: &[Value
         }
         _ => None,
     }
+}
+
+/// Returns the `HelmChart` among the `consumers` through which a `HelmRelease` uses the source.
+pub(crate) fn find_chart<'a>(release: &Value, source: &Value, consumers: &'a [Value]) -> Option<&'a Value> {
+    consumers.iter().find(|chart| {
+        chart.kind() == "HelmChart" && references_source(chart, "/spec/sourceRef", source) && uses_chart(release, chart)
+    })
+}
+
+fn uses_chart(release: &Value, chart: &Value) -> bool {
+    string_at(release, "/status/helmChart") == qualified_name(chart)
+        || references_source(release, "/spec/chartRef", chart)
+}
+
+/// Lists the `consumers` that deploy the source's own artifact.
+pub(crate) fn list_deployers<'a>(source: &'a Value, consumers: &'a [Value]) -> impl Iterator<Item = &'a Value> {
+    consumers.iter().filter(move |consumer| {
+        let is_direct = ["/spec/sourceRef", "/spec/chartRef"].iter().any(|at| references_source(consumer, at, source));
+        consumer.kind() != "HelmChart" && (is_direct || find_chart(consumer, source, consumers).is_some())
+    })
+}
+
+/// Assesses a source that waits for none of its consumers, which is also true if they are suspended or deleted.
+pub(super) fn require_consumer(source: &Value, consumers: &[Value]) -> Readiness {
+    if list_deployers(source, consumers).any(|consumer| has_attempted(consumer, source, consumers) == Some(true)) {
+        return Readiness::Ready;
+    }
+    let revision = string_at(source, "/status/artifact/revision");
+    Readiness::Held(format!(
+        "no Kustomization or HelmRelease has applied {revision}; resume or restore the source's consumer"
+    ))
 }
 
 /// Returns true for a nested `HelmRelease` that neither its Kustomization nor this update has to wait for. It may have failed

@@ -6,14 +6,13 @@ use crds::{AssignedWorkload, WorkloadKind, WorkloadRecords, short_sha256};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
-use super::flux;
 use super::progress::PodCounts;
-use super::readiness::rules::argo;
 use super::readiness::{condition, items_at, string_at};
+use super::{argo_cd, flux};
 use crate::cluster::json_object::JsonObject as _;
 use crate::common::clock::now;
 
-/// How long an Application must be unhealthy to have a fault, and not just a scale-up.
+/// How long an Application must be progressing to have a fault, and not just a scale-up.
 const LASTING_SECONDS: i64 = 120;
 
 /// An Application, a Kustomization or a `HelmRelease` that is not ready.
@@ -71,7 +70,7 @@ impl PendingSync {
             return None;
         }
         let (is_behind, state) = match kind {
-            "Application" => (argo::is_behind(object), read_application_state(object)),
+            "Application" => (argo_cd::is_behind(object), read_application_state(object)),
             _ => (flux::is_behind(object, artifact), read_flux_state(object)),
         };
         let name = format!("{kind} {namespace}/{name}");
@@ -101,7 +100,8 @@ impl PendingSync {
 fn has_waited_long(object: &Value) -> bool {
     if object.kind() == "Application" {
         let since = string_at(object, "/status/health/lastTransitionTime").parse::<Timestamp>().ok();
-        return since.is_none_or(|since| since.as_second() + LASTING_SECONDS <= now().0.as_second());
+        return object["status"]["health"]["status"] == "Degraded"
+            || since.is_none_or(|since| since.as_second() + LASTING_SECONDS <= now().0.as_second());
     }
     condition(object, "Ready").is_some_and(|ready| ready.status == "False")
         || string_at(object, "/status/history/0/lastReconciledStatus") == "HealthCheckFailed"
@@ -111,7 +111,7 @@ fn read_application_state(app: &Value) -> SyncState {
     // An Application is out of sync while one sync wave waits for the workloads of the one before.
     let is_syncing = string_at(app, "/status/operationState/message").starts_with("waiting for healthy state");
     let has_deployed = app["status"]["sync"]["status"] == "Synced" || app["status"]["operationState"].is_object();
-    let is_synced = has_deployed && !argo::is_behind(app);
+    let is_synced = has_deployed && !argo_cd::is_behind(app);
     match string_at(app, "/status/health/status") {
         "Progressing" | "Suspended" if is_synced => SyncState::Waiting,
         "Progressing" | "Missing" if is_syncing => SyncState::Waiting,

@@ -87,7 +87,7 @@ fn rule_86_kustomization_is_behind_until_it_checks_the_health_of_its_revision() 
 
 #[test]
 fn rule_86_application_that_has_just_scaled_has_no_fault() {
-    for (health, age, has_fault) in [("Progressing", 5, false), ("Progressing", 600, true), ("Degraded", 5, false)] {
+    for (health, age, has_fault) in [("Progressing", 5, false), ("Progressing", 600, true), ("Degraded", 5, true)] {
         let mut app = application("east", "Deployment", &Value::Null);
         let since = Timestamp::from_second(now().0.as_second() - age).unwrap();
         app["status"]["sync"] = json!({"status": "Synced"});

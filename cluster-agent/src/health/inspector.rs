@@ -108,6 +108,17 @@ impl Inspector {
 
     /// Assesses an object with the built-in rules. A workload is inspected first.
     pub async fn assess_object(&self, assignment: &Assignment, value: Value, kind: &Kind) -> Result<LiveObject, Error> {
+        self.assess_object_as(assignment, value, kind, None).await
+    }
+
+    /// Like [`Self::assess_object`], but starts from `readiness` if the caller has assessed the status.
+    pub async fn assess_object_as(
+        &self,
+        assignment: &Assignment,
+        value: Value,
+        kind: &Kind,
+        readiness: Option<Readiness>,
+    ) -> Result<LiveObject, Error> {
         let [namespace, name] = ["/metadata/namespace", "/metadata/name"].map(|path| string_at(&value, path));
         let (health, mut footprint) = match Workload::from_json(&value) {
             Some(workload) => {
@@ -116,7 +127,8 @@ impl Inspector {
             }
             None => (None, Footprint::of_object(&value)),
         };
-        let mut readiness = flux::refine_readiness(&value, readiness::readiness_of(&value, health.as_ref()));
+        let mut readiness = readiness
+            .unwrap_or_else(|| flux::refine_readiness(&value, readiness::readiness_of(&value, health.as_ref())));
         if kind.has_status || readiness == Readiness::Ready {
             readiness = wait_for_controller(&value, readiness);
         }
@@ -133,6 +145,11 @@ impl Inspector {
                 }
             }
             readiness = flux::assess_consumers(&value, &consumers);
+            // Among manifests, a source can be meant for consumers that come later.
+            let needs_consumer = assignment.fields().is_some() && assignment.spec.intent != Intent::Observe;
+            if readiness == Readiness::Ready && needs_consumer && !assignment.is_confirmed() {
+                readiness = flux::require_consumer(&value, &consumers);
+            }
             for consumer in &consumers {
                 if flux::find_lag(consumer, &value, &consumers).is_some() {
                     let artifact = match flux::has_attempted(consumer, &value, &consumers) {

@@ -25,6 +25,8 @@ pub struct LiveObject {
     pub is_terminating: bool,
     /// The readiness of the object.
     pub readiness: Readiness,
+    /// The faults from before the update despite which the object is ready.
+    pub excused: Option<String>,
     /// True if the object is ready although some pods run an older template.
     pub is_partial: bool,
     /// True if a pod canary has fields of the object to give back.
@@ -35,7 +37,7 @@ pub struct LiveObject {
     pub recreation: Option<Recreation>,
     /// What the object deploys.
     pub footprint: Footprint,
-    /// The workloads of a `HelmRelease`.
+    /// The workloads of a `HelmRelease` or an Application, if the agent judges them.
     pub workloads: LiveObjects,
     /// The first comparison with a desired state. A reconcile needs the same one many times.
     pub comparison: OnceLock<Comparison>,
@@ -67,11 +69,32 @@ impl LiveObject {
             recreation: None,
             value: PackedJson::new(without_canary(value)),
             readiness,
+            excused: None,
             is_partial: false,
             footprint: Footprint::default(),
             workloads: LiveObjects::default(),
             comparison: OnceLock::new(),
         }
+    }
+
+    /// Gives an object that Argo CD or Flux has applied the readiness of its worst workload. `unreadable` says why some are not checked.
+    pub fn judge_workloads(&mut self, unreadable: Option<String>) {
+        let mut problems = Vec::new();
+        for (object, live) in &self.workloads.0 {
+            let Some(live) = live else {
+                problems.push(Readiness::InProgress(format!("{object} does not exist")));
+                continue;
+            };
+            self.footprint.replace_managed(object, &live.footprint);
+            self.is_partial |= live.is_partial;
+            if !live.readiness.is_ready_or_unchecked() {
+                problems.push(live.readiness.clone().map_message(|message| format!("{object}: {message}")));
+            }
+        }
+        problems
+            .extend(unreadable.map(|cause| Readiness::Held(format!("the agent cannot check the workloads: {cause}"))));
+        let worst = problems.into_iter().min_by_key(|problem| matches!(problem, Readiness::Held(_)));
+        self.readiness = worst.unwrap_or(Readiness::Ready);
     }
 
     /// Returns the images, pods and health of a workload, or `None` for another object.

@@ -65,6 +65,9 @@ impl RequiredPermissions {
         if object.kind == "CustomResourceDefinition" {
             outline["spec"] = json!({"group": content["spec"]["group"], "names": content["spec"]["names"]});
         }
+        if object.is_application() {
+            outline["spec"]["syncPolicy"]["automated"] = content["spec"]["syncPolicy"]["automated"].clone();
+        }
         if object.is_argo_rollout() {
             for field in ["strategy", "rollbackWindow", "revisionHistoryLimit"] {
                 outline["spec"][field] = content["spec"][field].clone();

@@ -73,7 +73,21 @@ pub enum PayloadQuery {
         images: BTreeMap<String, String>,
     },
     /// Fields of any object.
-    Fields(crate::ObjectRef),
+    #[serde(rename_all = "camelCase")]
+    Fields {
+        /// The object.
+        #[serde(flatten)]
+        object: crate::ObjectRef,
+        /// The name of the rollout.
+        #[serde(default)]
+        rollout: String,
+        /// The fields and their values.
+        #[serde(default)]
+        set: Vec<crate::FieldValue>,
+        /// Whether the rollout has its own health check for the object.
+        #[serde(default)]
+        has_health_check: bool,
+    },
     /// Manifests, each as the JSON of its [`crate::permissions::RequiredPermissions::outline`].
     Manifests(Vec<String>),
 }
@@ -98,7 +112,7 @@ pub enum PayloadFinding {
         containers: Vec<String>,
         /// `NAMESPACE/NAME` of the release, if the Helm CLI manages the object.
         release: Option<String>,
-        /// The message of `ManagedByGitOps`, if Argo CD or Flux is known to revert the new images.
+        /// The message of `ManagedByGitOps`, if Argo CD or Flux is known to revert the change.
         conflict: Option<String>,
         /// Why the update to the new images cannot have a pod canary.
         obstacle: Option<String>,

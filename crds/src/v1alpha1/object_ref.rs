@@ -25,6 +25,21 @@ pub struct ObjectRef {
 }
 
 impl ObjectRef {
+    /// Creates a reference for which the API version does not matter, such as an entry in the status of Argo CD or Flux.
+    pub fn in_group(group: &str, kind: &str, namespace: &str, name: &str) -> Self {
+        Self {
+            api_version: format!("{group}/v1").trim_start_matches('/').to_owned(),
+            kind: kind.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        }
+    }
+
+    /// Returns true for an Argo CD `Application`.
+    pub fn is_application(&self) -> bool {
+        self.group() == "argoproj.io" && self.kind == "Application"
+    }
+
     /// Returns true for a Flux `HelmRelease`.
     pub fn is_helm_release(&self) -> bool {
         self.group() == "helm.toolkit.fluxcd.io" && self.kind == "HelmRelease"

@@ -132,9 +132,7 @@ impl Tool {
             Self::HelmController => (1, 7),
             Self::Crane => (0, 20),
             Self::DockerRegistry => (2, 8),
-            Self::ArgocdApplicationController | Self::ArgocdApplicationsetController | Self::ArgocdRepoServer => {
-                (3, 2)
-            }
+            Self::ArgocdApplicationController | Self::ArgocdApplicationsetController | Self::ArgocdRepoServer => (3, 2),
             Self::Miniredis => (2, 33),
             Self::ArgoRollouts => (1, 9),
             Self::Otelcol => (0, 120),

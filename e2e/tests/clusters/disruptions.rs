@@ -68,8 +68,10 @@ async fn start_deployment(playground: &Playground, name: &str) {
 async fn start_application(playground: &Playground) {
     let resources = [json!({"group": "apps", "kind": "Deployment", "namespace": "shop", "name": "scaled"})];
     let application = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application",
-        "metadata": {"namespace": "shop", "name": "parent"}, "spec": {"source": {"targetRevision": "v1"}},
-        "status": {"sync": {"status": "Synced"}, "health": {"status": "Healthy"}, "resources": resources}});
+        "metadata": {"namespace": "shop", "name": "parent"},
+        "spec": {"source": {"targetRevision": "v1"}, "syncPolicy": {"automated": {}}},
+        "status": {"sync": {"status": "Synced"}, "health": {"status": "Healthy"}, "resources": resources,
+                   "operationState": {"phase": "Succeeded"}}});
     for member in [CANARY, WEST] {
         let kubectl = member_kubectl(playground, member);
         install_crds(&kubectl, &[APPLICATIONS]).await;

@@ -382,7 +382,8 @@ async fn check_artifact(playground: &Playground, name: &str) {
 async fn create_applications(playground: &Playground) {
     let source = json!({"repoURL": "https://git.example.com/shop", "path": "storefront", "targetRevision": "v1.4.1"});
     let application = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application",
-                             "metadata": {"namespace": "shop", "name": "storefront"}, "spec": {"source": source}});
+                             "metadata": {"namespace": "shop", "name": "storefront"},
+                             "spec": {"source": source, "syncPolicy": {"automated": {}}}});
     for member in playground.member_names() {
         let kubectl = member_kubectl(playground, &member);
         install_crds(&kubectl, &[APPLICATIONS]).await;

@@ -54,7 +54,7 @@ spec:
 fn application(revision: &str) -> Value {
     let source = json!({"repoURL": "https://git.example.com/shop", "path": "checkout", "targetRevision": revision});
     json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application", "metadata": {"namespace": "shop", "name": "checkout"},
-           "spec": {"source": source}})
+           "spec": {"source": source, "syncPolicy": {"automated": {}}}})
 }
 
 fn clone_set() -> Value {
@@ -104,8 +104,9 @@ pub(crate) async fn simulate_argo_cd(clients: Vec<Client>, namespace: &str, name
                 let source = &object.data["spec"]["source"];
                 let health = if source["targetRevision"] == "bad" { "Degraded" } else { "Healthy" };
                 let status = json!({"sync": {"status": "Synced", "comparedTo": {"source": source}},
-                                    "health": {"status": health, "message": "pods of checkout crash"}});
-                let patch = Patch::Merge(json!({"status": status}));
+                                    "health": {"status": health, "message": "pods of checkout crash"},
+                                    "operationState": {"phase": "Succeeded", "syncResult": {"source": source}}});
+                let patch = Patch::Merge(json!({"operation": null, "status": status}));
                 let _ = api.patch(name, &PatchParams::default(), &patch).await;
             }
         }
@@ -194,8 +195,14 @@ async fn rule_19_status_of_earlier_helm_values_is_not_a_success(playground: &Pla
     let payload = format!("workload: {{{target}, set: [{{path: spec.source.helm.valuesObject.tag, value: v2}}]}}");
     apply(playground, &canary_rollout(name, &payload)).await;
     wait_for_unhealthy_canary(playground, name, "Argo CD has not compared").await;
+    let patch = ["patch", "application", "-n", "shop", name, "--type=merge", "-p"];
     let compared = "status: {sync: {comparedTo: {source: {helm: {valuesObject: {tag: v2}}}}}}";
-    kubectl.ok(&["patch", "application", "-n", "shop", name, "--type=merge", "-p", compared]).await.unwrap();
+    kubectl.ok(&[&patch[..], &[compared]].concat()).await.unwrap();
+    wait_for_unhealthy_canary(playground, name, "sync in progress").await;
+    kubectl
+        .ok(&[&patch[..], &["{operation: null, status: {operationState: {phase: Succeeded}}}"]].concat())
+        .await
+        .unwrap();
     wait_for_phase(playground, name, Phase::Succeeded).await;
 }
 

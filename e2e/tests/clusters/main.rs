@@ -68,6 +68,7 @@ mod monitoring;
 mod moved_objects;
 mod newer_hub;
 mod notifications;
+mod old_faults;
 mod on_call;
 mod on_delete;
 mod on_hub;

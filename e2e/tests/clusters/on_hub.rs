@@ -53,7 +53,8 @@ async fn create_fixtures(playground: &Playground) {
     let applications = MEMBERS.iter().map(|member| {
         json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application",
                "metadata": {"namespace": NAMESPACE, "name": format!("checkout-{member}")},
-               "spec": {"source": {"repoURL": "https://git.example.com/shop", "path": member, "targetRevision": format!("{member}-1")}}})
+               "spec": {"syncPolicy": {"automated": {}},
+                        "source": {"repoURL": "https://git.example.com/shop", "path": member, "targetRevision": format!("{member}-1")}}})
     });
     let items: Vec<Value> = members.chain(applications).collect();
     let list = json!({"apiVersion": "v1", "kind": "List", "items": items});

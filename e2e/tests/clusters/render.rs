@@ -427,6 +427,28 @@ async fn start_private_registry(dir: &Path) -> Registry {
     registry
 }
 
+/// Helm 4.2.1 to 4.2.4 print the progress of a download to stdout, with a paragraph about a version that has a `+`.
+#[tokio::test]
+async fn progress_of_helm_on_stdout_changes_nothing() {
+    let noisy_helm = "#!/bin/sh\nprintf 'Pulled: web:1_a\\nweb:1_a has an underscore.\\n\\nNote: see: below\\n'\nexec \"$HELM\" \"$@\" 2>&1";
+    let files = [("chart/templates/settings.yaml", config_map("settings")), ("bin/helm", noisy_helm.to_owned())];
+    let (dir, shell) = shell_with_files(&files.each_ref().map(|(name, text)| (*name, text.as_str()))).await;
+    let registry = start_private_registry(dir.path()).await;
+    let shell = shell.with_env("REGISTRY", registry.url());
+    let flags = "--plain-http --username ci --password secret";
+    shell
+        .run(&format!("chmod +x bin/helm; helm package chart --version 1.0.0+a; helm push web-*.tgz $REGISTRY {flags}"))
+        .await;
+    for mode in ["", "--helm-release"] {
+        let render =
+            format!("kubectl-clusterrollout render web {mode} --chart $REGISTRY/web -n shop -l env -- {flags}");
+        let expected = render_spec(&shell, &render).await;
+        assert_contains_all(&expected.to_string(), &[if mode.is_empty() { "settings" } else { "1.0.0+a" }]);
+        let noisy = format!("HELM=$(command -v helm) PATH=$PWD/bin:$PATH {render}");
+        assert_eq!(render_spec(&shell, &noisy).await, expected);
+    }
+}
+
 #[tokio::test]
 async fn large_chart_is_pushed_with_docker_credentials() {
     let large = config_map("large") + r#"data: {text: {{ repeat 200000 "x" }} }"#;

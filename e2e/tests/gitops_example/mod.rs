@@ -233,7 +233,7 @@ pub async fn git(dir: &Path, arguments: &[&str]) {
 }
 
 /// Serves the repositories in a directory over HTTP until the test ends, and returns the base URL.
-async fn serve_git(root: PathBuf) -> String {
+pub async fn serve_git(root: PathBuf) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let router = axum::Router::new().fallback(run_git_backend).with_state(root);

@@ -16,7 +16,7 @@ use crate::health::live_objects::LiveObjects;
 use crate::health::readiness::{items_at, string_at};
 
 /// Builds the desired object for a field patch. The error is a message for the user.
-pub(super) fn desired_patch(fields: &AssignedFields) -> Result<DesiredObject, String> {
+pub(crate) fn desired_patch(fields: &AssignedFields) -> Result<DesiredObject, String> {
     let mut set = FieldSet::default();
     let mut values = json!({});
     for field in &fields.set {

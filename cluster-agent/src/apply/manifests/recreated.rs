@@ -27,7 +27,7 @@ impl Applier {
         };
         tracing::info!(rollout = ctx.assignment.spec.rollout.name, %object, "restored the fields of a re-created object");
         self.changes.record(ctx.assignment, WritePurpose::Repair, &format!("{object} (re-created)"));
-        ctx.live_objects.insert(object, Some(self.inspector.assess_object(ctx.assignment, restored, &kind).await?));
+        ctx.live_objects.insert(object, Some(self.assess_object(ctx.assignment, object, &kind, restored).await?));
         self.save_fields(ctx, &target).await
     }
 

@@ -30,7 +30,7 @@ impl Applier {
         let (set, _) = target.unpack_fields()?;
         let owner = GitOpsOwner::from_metadata(&ObjectMeta::deserialize(live.get("metadata")?).ok()?)?;
         let fields = set.paths();
-        let paths: Vec<String> = fields.iter().filter_map(|path| json_pointer(path, live)).collect();
+        let paths = list_pointers(target, live);
         let object = (target.object.group(), target.object.kind.as_str(), target.object.name.as_str());
         let to_set = FieldsToSet { object, paths: &paths, manager: &ctx.manager };
         let is_reverted =
@@ -38,6 +38,12 @@ impl Applier {
         let was_applied = ctx.assignment.applied_hash() == Some(&ctx.desired.hash);
         owner.find_conflict(&self.client, ctx.assignment, to_set, was_applied && fields.iter().any(is_reverted)).await
     }
+}
+
+/// Returns the fields that a patch sets, as JSON pointers into `live`.
+pub(crate) fn list_pointers(target: &DesiredObject, live: &Value) -> Vec<String> {
+    let fields = target.unpack_fields().map(|(set, _)| set.paths()).unwrap_or_default();
+    fields.iter().filter_map(|path| json_pointer(path, live)).collect()
 }
 
 /// Converts a field path to a JSON pointer into `object`. Returns `None` if a list element on the path is missing.

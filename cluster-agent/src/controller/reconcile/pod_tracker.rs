@@ -184,11 +184,7 @@ async fn await_managed_workloads(
     footprint: &Footprint,
     assessment: &mut Assessment,
 ) -> Result<(), Error> {
-    let is_confirmed = match assignment.effective_intent() {
-        Intent::Apply => assignment.healthy_at().is_some(),
-        _ => assignment.reported_outcome() == Some(ReportOutcome::Healthy),
-    };
-    if is_confirmed || assessment.outcome != ReportOutcome::Healthy || !footprint.has_managed_workloads() {
+    if assignment.is_confirmed() || assessment.outcome != ReportOutcome::Healthy || !footprint.has_managed_workloads() {
         return Ok(());
     }
     let Some(set) = find_lagging(applier, assignment, footprint).await? else { return Ok(()) };
@@ -269,7 +265,7 @@ impl TrackedRun {
         footprint: &Footprint,
         assessment: &mut Assessment,
     ) -> Result<(), Error> {
-        let mut records = assignment.workload_records().cloned().unwrap_or_default();
+        let mut records = assessment.records_mut(assignment).clone();
         records.updates.clear();
         let is_due = assignment.reported_outcome() != Some(assessment.outcome)
             || assessment.workload.as_ref().map(|observed| observed.available)
@@ -324,7 +320,7 @@ impl TrackedRun {
     fn add_excused(&self, footprint: &Footprint, assessment: &mut Assessment) {
         let Some(observed) = &mut assessment.workload else { return };
         let pods = footprint.pod_sets.iter().filter_map(|set| Some(format!("{set}: {}", set.excused.as_ref()?)));
-        let excused: BTreeSet<String> = pods.chain(self.excused.clone()).collect();
+        let excused: BTreeSet<String> = pods.chain(self.excused.clone()).chain(observed.excused.take()).collect();
         if assessment.outcome == ReportOutcome::Healthy && !excused.is_empty() {
             let text = truncate_message(&Vec::from_iter(excused).join("; "));
             assessment.message = format!("{}; {text}", assessment.message);

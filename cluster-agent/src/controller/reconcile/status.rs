@@ -27,6 +27,7 @@ pub fn next_status(assignment: &Assignment, assessment: Assessment, now: Time) -
         failure,
         workload_records,
         has_progressed,
+        old_fault: _,
     } = assessment;
     let now_millis = now.0.as_millisecond();
     let previous = assignment.status.as_ref();

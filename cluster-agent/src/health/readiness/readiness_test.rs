@@ -174,10 +174,13 @@ fn argo_rollout_and_application_readiness() {
             (&application("v2", "Synced", "Healthy", "Succeeded"), Ready),
             (
                 &application("v2", "OutOfSync", "Healthy", "Succeeded"),
-                progress("sync status is OutOfSync, health is Healthy"),
+                progress("sync status is OutOfSync, health is Healthy: an object is OutOfSync"),
             ),
             (&application("v2", "OutOfSync", "Missing", "Failed"), failed("sync failed: details")),
-            (&application("v2", "Synced", "Degraded", "Succeeded"), failed("health is Degraded")),
+            (
+                &application("v2", "Synced", "Degraded", "Succeeded"),
+                failed("health is Degraded: an object is Degraded"),
+            ),
             (&application("v2", "Synced", "Suspended", "Succeeded"), Ready),
         ],
     );

@@ -3,13 +3,14 @@
 //! The rules follow each project's own controllers, as kstatus, Flux and Argo CD interpret them. `apps/v1` workloads
 //! are assessed separately.
 
-pub(crate) mod argo;
+mod argo;
 pub(crate) mod builtin;
 
 use serde_json::Value;
 
 use super::{Readiness, condition, conditions, integer_at, string_at};
 use crate::cluster::json_object::JsonObject as _;
+use crate::health::argo_cd;
 
 /// The status that an object must report to be ready.
 #[derive(Clone, Copy)]
@@ -75,7 +76,7 @@ const RULES: [(&str, &str, Rule); 41] = [
     ("gateway.networking.k8s.io", "Gateway", require_conditions(&["Accepted", "Programmed"])),
     // Argo.
     ("argoproj.io", "Rollout", Rule::Custom(argo::rollout_readiness)),
-    ("argoproj.io", "Application", Rule::Custom(argo::application_readiness)),
+    ("argoproj.io", "Application", Rule::Custom(argo_cd::readiness)),
     ("argoproj.io", "ApplicationSet", require_conditions(&["ResourcesUpToDate"])),
     // Flux. HelmRepository, Alert and Provider are omitted because some have no controller and no conditions.
     ("kustomize.toolkit.fluxcd.io", "Kustomization", READY_RULE),

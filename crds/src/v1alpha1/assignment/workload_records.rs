@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::{ObjectRef, short_sha256};
+
 /// The faults that workloads had before their update, and how far each update has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
@@ -16,6 +18,10 @@ pub struct WorkloadRecords {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = WorkloadRecords::MAX_BASELINES))]
     pub baselines: Vec<WorkloadBaseline>,
+    /// The objects of any kind that had faults before the update. At most 32.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = WorkloadRecords::MAX_BASELINES))]
+    pub unready_objects: Vec<UnreadyObject>,
     /// Whether Argo CD or Flux reported unhealthy workloads before the update, whose pods the agent cannot see.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub had_hidden_fault: bool,
@@ -53,6 +59,37 @@ impl WorkloadRecords {
     pub const MAX_BUILDS: usize = 128;
     /// The maximum number of fingerprints. Each observation compares all of them.
     pub const MAX_FINGERPRINTS: usize = 4;
+}
+
+/// The faults of one object before an update.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, rename_all = "camelCase")]
+pub struct UnreadyObject {
+    /// The object, as KIND.GROUP/NAMESPACE/NAME.
+    #[schemars(length(max = 640))]
+    pub object: String,
+    /// A hash of its spec, or of a workload's pod template.
+    #[schemars(length(max = 32))]
+    pub spec: String,
+    /// A hash of each fault. At most 32.
+    #[schemars(length(max = UnreadyObject::MAX_FAULTS), inner(length(max = 32)))]
+    pub faults: Vec<String>,
+}
+
+impl UnreadyObject {
+    /// The maximum number of faults. Further ones count as new.
+    pub const MAX_FAULTS: usize = 32;
+
+    /// Records the faults of an object, each given by a text that identifies it.
+    pub fn new(object: &ObjectRef, spec: String, faults: &[String]) -> Self {
+        let faults = faults.iter().take(Self::MAX_FAULTS).map(|fault| short_sha256(fault)).collect();
+        Self { object: object.key(), spec, faults }
+    }
+
+    /// Returns true if the object had the fault with this text.
+    pub fn has_fault(&self, fault: &str) -> bool {
+        self.faults.contains(&short_sha256(fault))
+    }
 }
 
 /// The state of one workload before its update.

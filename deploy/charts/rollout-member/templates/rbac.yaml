@@ -115,6 +115,10 @@ rules:
 - apiGroups: [kustomize.toolkit.fluxcd.io, helm.toolkit.fluxcd.io, source.toolkit.fluxcd.io]
   resources: [kustomizations, helmreleases, helmcharts]
   verbs: [get, list]
+# A generator has consumers that the agent would miss.
+- apiGroups: [source.extensions.fluxcd.io]
+  resources: [artifactgenerators]
+  verbs: [list]
 # The agent installs and upgrades the RolloutAssignment CRD. RBAC cannot restrict create by name.
 - apiGroups: [apiextensions.k8s.io]
   resources: [customresourcedefinitions]

@@ -41,6 +41,7 @@ pub static ONE: SharedFleet = SharedFleet::new("one", |dir| {
         {"apiGroups": ["rbac.authorization.k8s.io"], "resources": ["roles", "rolebindings"]},
         {"apiGroups": ["batch"], "resources": ["jobs"]},
         {"apiGroups": ["apps"], "resources": ["deployments", "statefulsets"]},
+        {"apiGroups": ["autoscaling"], "resources": ["horizontalpodautoscalers"]},
         {"apiGroups": ["apiextensions.k8s.io"], "resources": ["customresourcedefinitions"]},
         {"apiGroups": ["data.example.com"], "resources": ["databases"]},
         {"apiGroups": ["snapshot.storage.k8s.io"], "resources": ["volumesnapshots"]},

@@ -65,7 +65,7 @@ struct Preview {
     preflight: Option<PlanPreflight>,
     /// The members by their change, if a diff was requested.
     transitions: BTreeMap<Transition, Vec<MemberName>>,
-    agent_check: Option<AgentCheck>,
+    agent_check: AgentCheck,
 }
 
 /// The path to the spec in a [`PlanRequest`].
@@ -189,9 +189,7 @@ async fn build_plan(
         });
         preflight.report(&evidence, &mut response);
     }
-    if let Some(check) = agent_check {
-        check.run(planner, &planner.reader(user_client, is_local), &scopes, &mut response).await;
-    }
+    agent_check.run(planner, &planner.reader(user_client, is_local), &scopes, &mut response).await;
     Ok(response)
 }
 
@@ -255,10 +253,8 @@ async fn preview_with_payloads(
         result => result?,
     }
     let compare = move || {
-        let updated = diff::pod_canary::add_findings(&transitions, &payloads, &mut preview.response);
-        if let Some(check) = &mut preview.agent_check {
-            check.updated_sets = updated;
-        }
+        preview.agent_check.updated_sets =
+            diff::pod_canary::add_findings(&transitions, &payloads, &mut preview.response);
         diff::deletions::add_deletions(&transitions, &payloads, &mut preview.response);
         (preview, if needs_diffs { diff::compute_diffs(transitions, &payloads) } else { Vec::new() })
     };

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use crds::Manifest;
 use flate2::read::GzDecoder;
 use oci_artifact::yaml;
-use serde::Deserialize;
+use serde::Deserialize as _;
 use serde_json::Value;
 use tokio::process::Command;
 
@@ -17,7 +17,7 @@ use super::arguments::RenderSource;
 use super::record::remove_credentials;
 use super::source::{run_tool, select_flags};
 
-/// The flags of `helm template` that `helm show` and `helm pull` need to find the same chart.
+/// The flags of `helm template` that `helm pull` needs to find the same chart.
 pub(super) const DOWNLOAD_FLAGS: [&str; 12] = [
     "--ca-file",
     "--cert-file",
@@ -34,8 +34,7 @@ pub(super) const DOWNLOAD_FLAGS: [&str; 12] = [
 ];
 
 /// Fields of `Chart.yaml`.
-#[derive(Default, Deserialize)]
-#[serde(default)]
+#[derive(Default)]
 pub(super) struct Metadata {
     pub version: Option<String>,
     pub sources: Vec<String>,
@@ -73,7 +72,8 @@ pub(super) async fn locate(source: &RenderSource) -> Result<RemoteChart> {
 async fn resolve_alias(alias: &str, source: &RenderSource) -> Result<String> {
     let config = select_flags(&source.args, &["--repository-config"]);
     let (text, _) = run_tool(Command::new("helm").args(["repo", "list", "--output=json"]).args(config)).await?;
-    let entries: Vec<Value> = serde_json::from_str(&text).context("failed to parse the output of helm repo list")?;
+    let entries = text.lines().find_map(|line| serde_json::from_str::<Vec<Value>>(line).ok());
+    let entries = entries.context("failed to parse the output of helm repo list")?;
     let url = entries.iter().find(|entry| entry["name"] == alias).and_then(|entry| entry["url"].as_str());
     url.map(str::to_owned).with_context(|| format!("Helm has no repository {alias}; use --chart NAME --repo URL"))
 }
@@ -82,8 +82,13 @@ async fn resolve_alias(alias: &str, source: &RenderSource) -> Result<String> {
 /// the source has a version. For Flux, also resolves a range, which would upgrade all clusters at once.
 pub(super) async fn resolve_version(source: &mut RenderSource) -> Result<Metadata> {
     let Some(chart) = &source.chart else { return Ok(Metadata::default()) };
-    let (text, _) = run_tool(&mut helm(&["show", "chart"], source)).await?;
-    let metadata: Metadata = yaml::from_str(&text).context("failed to parse the output of helm show chart")?;
+    // `helm show chart` can print the progress of its download, which may even be valid YAML.
+    let bytes = match local_path(source).filter(|path| path.is_dir()) {
+        Some(dir) => std::fs::read(dir.join("Chart.yaml")).ok(),
+        None => read_files(source).await?.remove(Path::new("Chart.yaml")),
+    };
+    let bytes = bytes.with_context(|| format!("{} is not a chart: it has no Chart.yaml", remove_credentials(chart)))?;
+    let metadata = parse_metadata(&bytes).context("failed to parse the chart's Chart.yaml")?;
     let has_tag = chart.rsplit('/').next().is_some_and(|name| name.contains(':'));
     let is_url = chart.starts_with("http://") || chart.starts_with("https://");
     if (source.version.is_none() || source.helm_release) && !has_tag && !is_url && local_path(source).is_none() {
@@ -104,6 +109,7 @@ pub(super) async fn suggest_fixes(source: &RenderSource, manifests: &[Manifest],
     }
     // Another error would hide the refused Secret.
     let files = read_files(source).await.unwrap_or_default();
+    let files = files.into_iter().map(|(path, bytes)| (path, parse_yaml(&bytes).unwrap_or_default())).collect();
     let names = Vec::from_iter(find_secret_values(&files, Path::new(""), "")).join(", ");
     if names.is_empty() {
         return advice.to_owned();
@@ -133,7 +139,7 @@ fn helm(words: &[&str], source: &RenderSource) -> Command {
 }
 
 /// Returns the values and dependencies of the chart and its subcharts, by their path in the chart.
-async fn read_files(source: &RenderSource) -> Result<BTreeMap<PathBuf, Value>> {
+async fn read_files(source: &RenderSource) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     let dir = tempfile::tempdir()?;
     let archive = match local_path(source) {
         Some(path) if path.is_file() => path.to_owned(),
@@ -151,10 +157,22 @@ async fn read_files(source: &RenderSource) -> Result<BTreeMap<PathBuf, Value>> {
         if ["values.yaml", "Chart.yaml", "requirements.yaml"].iter().any(|name| path.ends_with(name)) {
             let mut bytes = Vec::new();
             entry.read_to_end(&mut bytes)?;
-            files.insert(path, yaml::decode(&bytes).and_then(|text| yaml::from_str(&text)).unwrap_or_default());
+            files.insert(path, bytes);
         }
     }
     Ok(files)
+}
+
+fn parse_metadata(bytes: &[u8]) -> Result<Metadata> {
+    let chart = parse_yaml(bytes)?;
+    // Helm accepts a version such as 1.2 without quotes.
+    let version =
+        chart["version"].as_str().map(str::to_owned).or(chart["version"].as_number().map(ToString::to_string));
+    Ok(Metadata { version, sources: Option::deserialize(&chart["sources"])?.unwrap_or_default() })
+}
+
+fn parse_yaml(bytes: &[u8]) -> Result<Value> {
+    Ok(yaml::from_str(&yaml::decode(bytes)?)?)
 }
 
 /// Returns the values for existing Secrets of the chart in `dir` and of its subcharts, each after `prefix`.

@@ -110,7 +110,8 @@ async fn render_once(source: &RenderSource, name: &str) -> Result<(Vec<Manifest>
     let (output, warnings) = run_tool(&mut command).await?;
     let manifests = match (&source.chart, &source.namespace) {
         (Some(_), Some(namespace)) => parse_release(skip_progress(&output), release, namespace),
-        _ => parse_text(skip_progress(&output)),
+        (Some(_), None) => parse_text(skip_progress(&output)),
+        (None, _) => parse_text(&output),
     };
     Ok((manifests.with_context(|| format!("failed to parse the output of {tool}"))?, warnings))
 }
@@ -158,12 +159,14 @@ pub(super) async fn run_tool(command: &mut Command) -> Result<(String, String)> 
     Ok((String::from_utf8(output.stdout).with_context(|| format!("the output of {tool} is not UTF-8"))?, stderr))
 }
 
-/// Skips the download progress that Helm can print to stdout before the first document.
+/// Skips what Helm prints before the first document, such as the progress of a download. Helm starts each document with
+/// `---`, which only a post-renderer omits.
 fn skip_progress(output: &str) -> &str {
-    match output.split_once("\n---\n") {
-        Some((head, documents)) if !head.contains("apiVersion") && !head.starts_with("---") => documents,
-        _ => output,
+    let head = output.split_inclusive('\n').take_while(|line| line.trim_end() != "---");
+    if head.clone().any(|line| line.trim_start_matches([' ', '{', '"']).starts_with("apiVersion")) {
+        return output;
     }
+    &output[head.map(str::len).sum::<usize>()..]
 }
 
 fn parse_text(text: &str) -> Result<Vec<Manifest>> {
@@ -203,6 +206,8 @@ mod tests {
     fn only_progress_is_skipped() {
         let documents = "apiVersion: v1\n---\napiVersion: v1\n";
         assert_eq!(skip_progress(documents), documents);
-        assert_eq!(skip_progress(&format!("Pulled: chart:1\nDigest: sha256:0\n---\n{documents}")), documents);
+        let progress = "Pulled: apiVersion:1\nDigest: sha256:0\nIt has an underscore.\n\nThis is why: none\n";
+        assert_eq!(skip_progress(&format!("{progress}---\n{documents}")), format!("---\n{documents}"));
+        assert_eq!(skip_progress(progress), "");
     }
 }

@@ -127,7 +127,8 @@ impl Holds {
             self.hidden_since = None;
         }
         if is_stalled {
-            cause = cause.or_else(|| describe_stuck_sync(assignment, footprint, assessment));
+            let old_fault = assessment.old_fault.take().filter(|_| !assignment.is_confirmed());
+            cause = old_fault.or(cause).or_else(|| describe_stuck_sync(assignment, footprint, assessment));
         }
         if assessment.outcome == ReportOutcome::Healthy || !footprint.has_unready_non_workload {
             cause = cause.or_else(|| crashes.describe_inconclusive(is_stalled, clock::now().0.as_second()));
@@ -179,8 +180,9 @@ fn describe_stuck_sync(assignment: &Assignment, footprint: &Footprint, assessmen
     let object = &footprint.pending_syncs.first()?.object;
     let are_stuck =
         footprint.pending_syncs.iter().all(|sync| sync.find_stuck_record(assignment.workload_records()).is_some());
+    let fault = assessment.cause.as_ref().unwrap_or(&assessment.message);
     (is_only_object && are_stuck)
-        .then(|| format!("{object} was already failing before the release; repair or suspend it"))
+        .then(|| format!("{object} was already failing before the release; repair or suspend it ({fault})"))
 }
 
 /// Describes an update that waits for workloads about which the agent has no evidence.

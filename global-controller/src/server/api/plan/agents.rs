@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use crds::permissions::RequiredPermissions;
 use crds::{
-    ClusterScopeRolloutSpec, IfMissing, Manifest, ManifestBundle, PayloadFinding, PayloadQuery, PlanResponse,
-    PlannedContent, ProviderQuery, QueryResult, Scopes, Verdict, WaitingOnStatus, Workload, truncate_middle,
+    CLUSTER_PLACEHOLDER, ClusterScopeRolloutSpec, HealthCheckExpr, IfMissing, Manifest, ManifestBundle, PayloadFinding,
+    PayloadQuery, PlanResponse, PlannedContent, ProviderQuery, QueryResult, Scopes, Verdict, WaitingOnStatus, Workload,
+    truncate_middle,
 };
 use futures::future::join_all;
 use rollout_core::{Diagnosis, PreflightFinding, Reachability, RolloutName, ShortList, WaitingOn, named_clusters};
@@ -54,20 +55,22 @@ pub(super) struct AgentCheck {
 }
 
 impl AgentCheck {
-    /// Returns `None` for objects on the hub. This parses all manifests, so it must not run on the async runtime.
-    pub fn new(spec: &ClusterScopeRolloutSpec, bundle: Option<&ManifestBundle>) -> Option<Self> {
+    /// This parses all manifests, so it must not run on the async runtime.
+    pub fn new(spec: &ClusterScopeRolloutSpec, bundle: Option<&ManifestBundle>) -> Self {
         let queries = match &spec.workload {
-            Some(workload) if !workload.location.is_member() => return None,
-            Some(workload) => BTreeMap::from([(String::new(), build_workload_query(workload))]),
+            Some(workload) => {
+                BTreeMap::from([(String::new(), build_workload_query(workload, &spec.health_check_exprs))])
+            }
             None => build_manifest_queries(spec, bundle).unwrap_or_default(),
         };
         let workload = spec.workload.clone().map(|workload| Workload { set: Vec::new(), ..workload });
-        Some(Self {
-            workload,
-            queries,
-            updated_sets: UpdatedSets::new(),
-            has_dependencies: !spec.depends_on.is_empty(),
-        })
+        Self { workload, queries, updated_sets: UpdatedSets::new(), has_dependencies: !spec.depends_on.is_empty() }
+    }
+
+    /// Returns the member whose agent changes the object of this member.
+    fn find_agent<'a>(&self, planner: &'a Planner, member: &'a str) -> &'a str {
+        let is_on_hub = self.workload.as_ref().is_some_and(|workload| !workload.location.is_member());
+        if is_on_hub { &planner.measurer.caches.hub.hub_member_name } else { member }
     }
 
     /// Adds the findings to the plan, or the reason why there are none.
@@ -95,25 +98,45 @@ impl AgentCheck {
         }
         let _permit =
             timeout(TIMEOUT, planner.preflight_permits.acquire()).await.or(Err("too many plans are running"))?;
-        let members = sample_members(planner, plan);
+        let members = self.sample_members(planner, plan);
         let asked: Vec<_> = members.iter().map(|member| self.ask_member(planner, member, plan)).collect();
         let answers = join_all(asked).await;
         self.report(members.into_iter().zip(answers).collect(), plan);
         Ok(())
     }
 
+    /// Returns the first reachable member of each step, then the second, and so on.
+    fn sample_members(&self, planner: &Planner, plan: &PlanResponse) -> Vec<String> {
+        let facts = planner.measurer.caches.member_facts();
+        let can_answer = |name: &&String| {
+            facts.get(self.find_agent(planner, name)).is_some_and(|info| info.reachable == Reachability::Reachable)
+        };
+        let mut members: Vec<_> = plan
+            .steps
+            .iter()
+            .flat_map(|step| step.adds.iter().filter(can_answer).take(MAX_MEMBERS).enumerate())
+            .collect();
+        members.sort_by_key(|(position, _)| *position);
+        members.into_iter().take(MAX_MEMBERS).map(|(_, name)| name.clone()).collect()
+    }
+
     async fn ask_member(&self, planner: &Planner, member: &str, plan: &PlanResponse) -> Result<PayloadFinding, String> {
         let content = find_content(plan, member).ok_or("no variant matches")?;
         let query = self.queries.get(&content.variant).ok_or("the payload has too many objects or RBAC rules")?;
         let mut query = query.clone();
-        if let PayloadQuery::Images { rollout, images, .. } = &mut query {
+        if let PayloadQuery::Images { object, rollout, .. } | PayloadQuery::Fields { object, rollout, .. } = &mut query
+        {
+            object.name = object.name.replace(CLUSTER_PLACEHOLDER, member);
             rollout.clone_from(&plan.name);
+        }
+        if let PayloadQuery::Images { images, .. } = &mut query {
             // The plan lists the images of other kinds as fields.
             let requested = self.workload.iter().flat_map(|workload| workload.images.clone());
             *images = requested.chain(content.images.clone()).collect();
         }
         let agents = planner.measurer.agent_queries(PLAN_TENANT);
-        let sent = agents.send(member, vec![ProviderQuery::Payload(Box::new(query))], clock::now());
+        let sent =
+            agents.send(self.find_agent(planner, member), vec![ProviderQuery::Payload(Box::new(query))], clock::now());
         let results = timeout(TIMEOUT, sent).await.or(Err("the agent did not respond"))?;
         match results.map_err(|error| error.to_string())?.pop() {
             Some(QueryResult::Finished(Verdict::Pass, json)) => {
@@ -208,11 +231,12 @@ impl AgentCheck {
     }
 }
 
-fn build_workload_query(workload: &Workload) -> PayloadQuery {
+fn build_workload_query(workload: &Workload, checks: &[HealthCheckExpr]) -> PayloadQuery {
     let object = workload.object();
     let sets_only_images = workload.set.iter().all(|field| object.is_cron_job() && field.container(&object).is_some());
     if !sets_only_images {
-        return PayloadQuery::Fields(object);
+        let has_health_check = HealthCheckExpr::find(checks, &object).is_some();
+        return PayloadQuery::Fields { object, rollout: String::new(), set: workload.set.clone(), has_health_check };
     }
     // Each member gets its own images.
     PayloadQuery::Images { object, rollout: String::new(), images: BTreeMap::new() }
@@ -243,17 +267,6 @@ fn build_manifest_queries(
         }
     }
     Some(variants.into_iter().map(|(name, outlines)| (name, PayloadQuery::Manifests(outlines))).collect())
-}
-
-/// Returns the first reachable member of each step, then the second, and so on.
-fn sample_members(planner: &Planner, plan: &PlanResponse) -> Vec<String> {
-    let facts = planner.measurer.caches.member_facts();
-    let can_answer =
-        |name: &&String| facts.get(name.as_str()).is_some_and(|info| info.reachable == Reachability::Reachable);
-    let mut members: Vec<_> =
-        plan.steps.iter().flat_map(|step| step.adds.iter().filter(can_answer).take(MAX_MEMBERS).enumerate()).collect();
-    members.sort_by_key(|(position, _)| *position);
-    members.into_iter().take(MAX_MEMBERS).map(|(_, name)| name.clone()).collect()
 }
 
 fn find_content<'a>(plan: &'a PlanResponse, member: &str) -> Option<&'a PlannedContent> {
@@ -292,7 +305,7 @@ mod tests {
                           "maxFailures": 0, "maxUnreachable": 0, "pauseSeconds": 0});
         let steps = vec![serde_json::from_value(step).unwrap()];
         let mut plan = PlanResponse { members: 2, delivers, steps, ..PlanResponse::default() };
-        let check = AgentCheck::new(&checkout(&json!({"spec": spec})).spec, None).unwrap();
+        let check = AgentCheck::new(&checkout(&json!({"spec": spec})).spec, None);
         check.report(members.into_iter().zip(answers).collect(), &mut plan);
         plan
     }
@@ -334,7 +347,7 @@ mod tests {
     #[test]
     fn rule_89_live_obstacle_counts_only_for_a_stateful_set_that_changes() {
         let set = crds::ObjectRef { kind: "StatefulSet".into(), ..Default::default() };
-        let mut check = AgentCheck::new(&checkout(&json!({})).spec, None).unwrap();
+        let mut check = AgentCheck::new(&checkout(&json!({})).spec, None);
         for (member, likelihood) in [("m1", Likelihood::Certain), ("m2", Likelihood::Possible)] {
             check.updated_sets.insert(member.to_owned(), BTreeMap::from([(set.clone(), likelihood)]).into());
         }
