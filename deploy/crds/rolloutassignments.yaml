@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+f5c185b2
+    rollout.example.com/release: 0.1.0+8e07b6d8
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -1546,6 +1546,32 @@ spec:
                       At most 32.
                     maxProperties: 32
                     type: object
+                  unreadyObjects:
+                    description: The objects of any kind that had faults before the update. At most 32.
+                    items:
+                      description: The faults of one object before an update.
+                      properties:
+                        faults:
+                          default: []
+                          description: A hash of each fault. At most 32.
+                          items:
+                            maxLength: 32
+                            type: string
+                          maxItems: 32
+                          type: array
+                        object:
+                          default: ''
+                          description: The object, as KIND.GROUP/NAMESPACE/NAME.
+                          maxLength: 640
+                          type: string
+                        spec:
+                          default: ''
+                          description: A hash of its spec, or of a workload's pod template.
+                          maxLength: 32
+                          type: string
+                      type: object
+                    maxItems: 32
+                    type: array
                   updates:
                     description: The best state that each update or rollback has reached. At most 256.
                     items:

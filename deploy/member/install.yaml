@@ -165,6 +165,12 @@ rules:
   - get
   - list
 - apiGroups:
+  - source.extensions.fluxcd.io
+  resources:
+  - artifactgenerators
+  verbs:
+  - list
+- apiGroups:
   - apiextensions.k8s.io
   resourceNames:
   - rolloutassignments.rollout.example.com

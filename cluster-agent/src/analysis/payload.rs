@@ -183,11 +183,7 @@ async fn read_object(
         PayloadQuery::Images { rollout, images, .. } if is_plain => {
             predict_holds(client, object, json!(live), rollout, images).await?
         }
-        PayloadQuery::Fields { rollout, set, has_health_check, .. } => {
-            let fields = AssignedFields { object: object.clone(), set: set.clone() };
-            (predict_patch(client, &fields, &live, rollout, *has_health_check).await?, None)
-        }
-        _ => (None, None),
+        _ => (predict_patch(client, &live, query).await?, None),
     };
     Ok(PayloadFinding::Found { containers, release, conflict, obstacle })
 }
@@ -197,19 +193,16 @@ async fn read_object(
 /// # Errors
 ///
 /// Returns [`Error::NotAllowed`] if a run would reject the patch.
-async fn predict_patch(
-    client: &Client,
-    fields: &AssignedFields,
-    live: &DynamicObject,
-    rollout: &str,
-    has_health_check: bool,
-) -> Result<Option<String>, Error> {
-    let object = &fields.object;
+async fn predict_patch(client: &Client, live: &DynamicObject, query: &PayloadQuery) -> Result<Option<String>, Error> {
+    let PayloadQuery::Fields { object, rollout, set, has_health_check, deadline_seconds } = query else {
+        return Ok(None);
+    };
+    let fields = &AssignedFields { object: object.clone(), set: set.clone() };
     let owner = GitOpsOwner::from_metadata(&live.metadata);
     let live = &json!(live);
     let target = desired_patch(fields).map_err(Error::NotAllowed)?;
     let next = &target.next_content(live);
-    let change = Change { object, requested: &target.manifest.unpack(), next };
+    let change = Change { object, requested: &target.manifest.unpack(), next, deadline_seconds: *deadline_seconds };
     if !has_health_check && let Err(obstacle) = change.check_patch(client).await? {
         return Err(Error::NotAllowed(format!("{object} {obstacle}")));
     }

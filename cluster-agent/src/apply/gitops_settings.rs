@@ -1,6 +1,7 @@
 //! Refuses a change that Argo CD or Flux would not deploy, or whose deployment the agent could not confirm (rule 13).
 
 use crds::{HealthCheckExpr, ObjectRef};
+use k8s_openapi::jiff::SignedDuration;
 use kube::Client;
 use serde_json::Value;
 
@@ -17,6 +18,11 @@ const APPLICATION_SOURCES: [&str; 3] = ["sourceHydrator", "sources", "source"];
 const GIT_REFERENCES: [&str; 5] = ["commit", "name", "semver", "tag", "branch"];
 /// The same for the `ref` of an `OCIRepository`.
 const OCI_REFERENCES: [&str; 3] = ["digest", "semver", "tag"];
+
+/// The time for which a health check may block a rollback, whatever the progress deadline is. It is the default deadline.
+const TOLERATED_BLOCK_SECONDS: i64 = 600;
+/// How much shorter than its interval the default timeout of a Kustomization is.
+const TIMEOUT_MARGIN_SECONDS: i64 = 30;
 
 /// A setting that is in the way of a change. The text follows the name of the object.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -53,6 +59,10 @@ pub(crate) enum Obstacle {
         "is in {0}, so the agent cannot confirm what Flux deploys from it; point spec.sourceRef of the consumers to the source itself"
     )]
     IndirectUse(String),
+    #[error(
+        "could not be rolled back in time, because {kustomization} applies nothing during a health check of up to {seconds}s; set spec.timeout to 5m there"
+    )]
+    LongHealthCheck { kustomization: String, seconds: i64 },
 }
 
 /// A change to one object.
@@ -63,6 +73,8 @@ pub(crate) struct Change<'a> {
     pub requested: &'a Value,
     /// The object with those fields.
     pub next: &'a Value,
+    /// The progress deadline of the rollout.
+    pub deadline_seconds: i64,
 }
 
 impl Change<'_> {
@@ -80,6 +92,7 @@ impl Change<'_> {
         match self.object.kind.as_str() {
             "GitRepository" => self.check_precedence("spec.ref", &GIT_REFERENCES),
             "OCIRepository" => self.check_precedence("spec.ref", &OCI_REFERENCES),
+            "Kustomization" => self.check_timeout(self.next),
             "HelmChart" => self.check_chart_version("spec"),
             "HelmRelease" => {
                 self.check_precedence("spec", &["chartRef", "chart"])?;
@@ -99,7 +112,25 @@ impl Change<'_> {
         if let Some(user) = flux::find_indirect_use(client, self.next).await? {
             return Ok(Err(Obstacle::IndirectUse(user)));
         }
-        Ok(check_consumers(self.next, &flux::list_consumers(client, self.next).await?))
+        let consumers = &flux::list_consumers(client, self.next).await?;
+        let mut deployers = flux::list_deployers(self.next, consumers);
+        Ok(check_consumers(self.next, consumers).and_then(|()| deployers.try_for_each(|one| self.check_timeout(one))))
+    }
+
+    /// Checks that a Kustomization gives up on a bad revision in time. Nothing can end its health check from outside.
+    fn check_timeout(self, object: &Value) -> Result<(), Obstacle> {
+        let spec = &object["spec"];
+        let read_seconds = |field: &str| Some(spec[field].as_str()?.parse::<SignedDuration>().ok()?.as_secs());
+        let seconds = read_seconds("timeout").or(read_seconds("interval").map(|all| all - TIMEOUT_MARGIN_SECONDS));
+        let waits = object["kind"] == "Kustomization"
+            && spec["suspend"] != true
+            && (spec["wait"] == true || is_set(&spec["healthChecks"]));
+        match seconds {
+            Some(seconds) if waits && seconds > self.deadline_seconds.max(TOLERATED_BLOCK_SECONDS) => {
+                Err(Obstacle::LongHealthCheck { kustomization: format_name(object), seconds })
+            }
+            _ => Ok(()),
+        }
     }
 
     fn check_application(self) -> Result<(), Obstacle> {
@@ -158,9 +189,7 @@ pub(crate) fn check_automation(app: &Value) -> Result<(), Obstacle> {
 fn check_consumers(source: &Value, consumers: &[Value]) -> Result<(), Obstacle> {
     let mut obstacle = Obstacle::NoConsumer;
     for consumer in flux::list_deployers(source, consumers) {
-        let [kind, namespace, name] =
-            ["/kind", "/metadata/namespace", "/metadata/name"].map(|path| string_at(consumer, path));
-        let name = format!("{kind} {namespace}/{name}");
+        let name = format_name(consumer);
         let chart = flux::find_chart(consumer, source, consumers);
         if consumer["spec"]["suspend"] == true {
             obstacle = Obstacle::SuspendedConsumer(name);
@@ -171,6 +200,12 @@ fn check_consumers(source: &Value, consumers: &[Value]) -> Result<(), Obstacle> 
         }
     }
     Err(obstacle)
+}
+
+fn format_name(object: &Value) -> String {
+    let [kind, namespace, name] =
+        ["/kind", "/metadata/namespace", "/metadata/name"].map(|path| string_at(object, path));
+    format!("{kind} {namespace}/{name}")
 }
 
 fn read_path<'a>(object: &'a Value, path: &str) -> &'a Value {
@@ -200,16 +235,18 @@ pub(super) async fn preflight(
             continue;
         }
         let requested = &target.manifest.unpack();
+        let change =
+            Change { object, requested, next: requested, deadline_seconds: ctx.assignment.spec.deadline_seconds };
         let result = match ctx.live_objects.value(object) {
             Some(live) if target.is_field_patch => {
-                Change { object, requested, next: &target.next_content(&live) }.check_patch(client).await?
+                Change { next: &target.next_content(&live), ..change }.check_patch(client).await?
             }
             Some(live) => match predict(object).filter(|next| next["spec"] != live["spec"]) {
-                Some(next) => Change { object, requested, next: &next }.check_spec(),
+                Some(next) => Change { next: &next, ..change }.check_spec(),
                 None => Ok(()),
             },
             None if target.is_field_patch => Ok(()),
-            None => Change { object, requested, next: requested }.check_spec(),
+            None => change.check_spec(),
         };
         rejected.extend(result.err().map(|obstacle| format!("{object} {obstacle}")));
     }

@@ -15,8 +15,9 @@ fn check(kind: &str, requested: &str, next: &str) -> Result<(), Obstacle> {
         "CronJob" => "batch",
         _ => flux::SOURCE_GROUP,
     };
-    let [requested, next] = [requested, next].map(|spec| parse(&format!("spec: {{{spec}}}")));
-    Change { object: &ObjectRef::in_group(group, kind, "shop", "web"), requested: &requested, next: &next }.check_spec()
+    let [requested, next] = &[requested, next].map(|spec| parse(&format!("{{kind: {kind}, spec: {{{spec}}}}}")));
+    Change { object: &ObjectRef::in_group(group, kind, "shop", "web"), requested, next, deadline_seconds: 1200 }
+        .check_spec()
 }
 
 fn overridden(field: &str, by: &str) -> Result<(), Obstacle> {
@@ -44,7 +45,7 @@ fn rule_13_application_must_sync_the_source_that_changes() {
     for (skip, expected) in [("True", Err(Obstacle::Skipped)), ("false", Ok(()))] {
         let next = &json!({"metadata": {"annotations": {SKIP_RECONCILE_ANNOTATION: skip}},
                            "spec": {"source": {}, "syncPolicy": {"automated": {}}}});
-        assert_eq!(Change { object, requested: next, next }.check_spec(), expected);
+        assert_eq!(Change { object, requested: next, next, deadline_seconds: 60 }.check_spec(), expected);
     }
 }
 
@@ -94,6 +95,20 @@ fn rule_13_flux_object_may_be_suspended_only_by_the_rollout() {
         assert_eq!(check(kind, "suspend: true", "suspend: true"), Ok(()));
     }
     assert_eq!(check("CronJob", "schedule: a", "suspend: true"), Ok(()));
+}
+
+#[test]
+fn rule_13_health_check_of_a_kustomization_must_not_outlast_the_deadline() {
+    for (spec, is_refused) in [
+        ("wait: true, interval: 1h0m0s", true),
+        ("healthChecks: [{}], interval: 1m, timeout: 0.5h", true),
+        ("wait: true, interval: 1h, timeout: 20m", false),
+        ("wait: true, interval: 20m30s", false),
+        ("interval: 1h", false),
+    ] {
+        let result = check("Kustomization", "path: v2", spec);
+        assert_eq!(matches!(result, Err(Obstacle::LongHealthCheck { .. })), is_refused, "{spec}");
+    }
 }
 
 #[test]

@@ -87,6 +87,9 @@ pub enum PayloadQuery {
         /// Whether the rollout has its own health check for the object.
         #[serde(default)]
         has_health_check: bool,
+        /// The progress deadline.
+        #[serde(default)]
+        deadline_seconds: i64,
     },
     /// Manifests, each as the JSON of its [`crate::permissions::RequiredPermissions::outline`].
     Manifests(Vec<String>),

@@ -102,7 +102,9 @@ impl<'a> App<'a> {
         let spec = json!({"interval": "10m", "prune": true, "path": "templates", "sourceRef": self.reference(), "suspend": true});
         self.add("kustomize.toolkit.fluxcd.io/v1", "Kustomization", self.name, spec).await;
         self.expect_refusal("Kustomization shop/unused, which is suspended").await;
-        self.patch("kustomization", json!({"suspend": false})).await;
+        self.patch("kustomization", json!({"suspend": false, "wait": true, "interval": "1h"})).await;
+        self.expect_refusal("set spec.timeout to 5m").await;
+        self.patch("kustomization", json!({"timeout": "5m"})).await;
         self.expect_success().await;
     }
 

@@ -372,7 +372,7 @@ fn preview_rollout(
     }
     let mut members = caches.member_facts();
     members.extend(extra_members.iter().map(|member| (member.name_any().into(), caches.facts_of(member))));
-    let agent_check = AgentCheck::new(&object.spec, bundle);
+    let mut agent_check = AgentCheck::new(&object.spec, bundle);
     let has_manifests = object.spec.workload.is_none();
     let uid = object.metadata.uid.clone().unwrap_or_default();
     let object = resolve_with(caches, HubRollout::validate(object, bundle), &templates, &strategies);
@@ -387,6 +387,7 @@ fn preview_rollout(
             return Err((StatusCode::UNPROCESSABLE_ENTITY, "the rollout is being deleted".to_owned()));
         }
     };
+    agent_check.deadline_seconds = rollout.failures.progress_deadline_seconds;
     if policies.len() > MAX_POLICIES {
         let message =
             format!("policies: {}: must be at most {MAX_POLICIES}; submit only the changed ones", policies.len());

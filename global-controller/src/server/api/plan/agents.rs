@@ -52,6 +52,8 @@ pub(super) struct AgentCheck {
     has_dependencies: bool,
     /// What the comparison of manifests has found. An agent gets only their outlines.
     pub updated_sets: UpdatedSets,
+    /// The progress deadline, which is known once the strategy is resolved.
+    pub deadline_seconds: i64,
 }
 
 impl AgentCheck {
@@ -64,7 +66,13 @@ impl AgentCheck {
             None => build_manifest_queries(spec, bundle).unwrap_or_default(),
         };
         let workload = spec.workload.clone().map(|workload| Workload { set: Vec::new(), ..workload });
-        Self { workload, queries, updated_sets: UpdatedSets::new(), has_dependencies: !spec.depends_on.is_empty() }
+        Self {
+            workload,
+            queries,
+            updated_sets: UpdatedSets::new(),
+            deadline_seconds: 0,
+            has_dependencies: !spec.depends_on.is_empty(),
+        }
     }
 
     /// Returns the member whose agent changes the object of this member.
@@ -128,6 +136,9 @@ impl AgentCheck {
         {
             object.name = object.name.replace(CLUSTER_PLACEHOLDER, member);
             rollout.clone_from(&plan.name);
+        }
+        if let PayloadQuery::Fields { deadline_seconds, .. } = &mut query {
+            *deadline_seconds = self.deadline_seconds;
         }
         if let PayloadQuery::Images { images, .. } = &mut query {
             // The plan lists the images of other kinds as fields.
@@ -236,7 +247,13 @@ fn build_workload_query(workload: &Workload, checks: &[HealthCheckExpr]) -> Payl
     let sets_only_images = workload.set.iter().all(|field| object.is_cron_job() && field.container(&object).is_some());
     if !sets_only_images {
         let has_health_check = HealthCheckExpr::find(checks, &object).is_some();
-        return PayloadQuery::Fields { object, rollout: String::new(), set: workload.set.clone(), has_health_check };
+        return PayloadQuery::Fields {
+            object,
+            rollout: String::new(),
+            set: workload.set.clone(),
+            has_health_check,
+            deadline_seconds: 0,
+        };
     }
     // Each member gets its own images.
     PayloadQuery::Images { object, rollout: String::new(), images: BTreeMap::new() }
