@@ -405,9 +405,12 @@ impl ArgoCd {
         };
         let ready = |address: &str, path: &str| Readiness::Http { url: format!("http://{address}{path}"), ca: None };
         let redis = launch(Tool::Miniredis).arg(address_at(0));
+        // The repo server always runs this script of its image, but no test needs a signature.
+        std::os::unix::fs::symlink("/usr/bin/true", logs.join("git-verify-wrapper.sh")).unwrap();
         let repositories = launch(Tool::ArgocdRepoServer)
+            .env("PATH", &format!("{}:{}", logs.display(), std::env::var("PATH").unwrap()))
             .args(["--disable-tls", "--address", "127.0.0.1", "--port", &number(1), "--redis", &address_at(0)])
-            .args(["--metrics-address", "127.0.0.1", "--metrics-port", &number(2)]);
+            .args(["--client-ca-path=", "--metrics-address", "127.0.0.1", "--metrics-port", &number(2)]);
         let applications = controller(Tool::ArgocdApplicationController).args([
             "--repo-server",
             &address_at(1),

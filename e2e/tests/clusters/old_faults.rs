@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::common::gitops::wait_for_hold;
 use crate::common::pods::{PodView, Pods, apply_objects, delete_workloads, workload};
 use crate::common::shared::Group;
-use crate::common::{EAST, apply, kubectl_on, rollout_of, shared, wait_for_describe, wait_for_run};
+use crate::common::{EAST, apply, kubectl_on, rollout_of, shared, wait_for_describe, wait_for_run, wait_for_status};
 
 const STRATEGY: &str = "{progressDeadlineSeconds: 18, minReadySeconds: 0, canary: {steps: [{setWeight: 100}]}}";
 const NO_METRICS: &str = "FailedGetResourceMetric";
@@ -75,16 +75,15 @@ fn rule_86_fault_of_the_failed_attempt_does_not_excuse_its_retry() {
         let name = "retried";
         let objects = [("retried", "v1"), ("retried-worker", "never-ready")];
         let objects = objects.map(|(name, tag)| workload("Deployment", name, tag, json!({})));
-        let strategy = STRATEGY.replacen('{', "{rollback: {mode: Manual}, ", 1);
-        let payload = format!("manifests: {}", json!(objects));
-        apply(playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, &strategy)).await;
-        wait_for_hold(playground, name, "MemberFailed", "retried-worker").await;
+        let payload = format!("rollback: {{mode: Manual}}\n  manifests: {}", json!(objects));
+        apply(playground, &rollout_of(name, &format!("targetClusters: [{EAST}]"), &payload, STRATEGY)).await;
+        wait_for_hold(playground, name, "ProgressDeadlineExceeded", "retried-worker").await;
         playground.plugin().ok(&["retry", name, "--reason=test"]).await.unwrap();
-        crate::common::wait_for_status(playground, name, "to try again", |status| {
-            status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason.as_str() != "MemberFailed")
+        wait_for_status(playground, name, "to try again", |status| {
+            status.waiting_on.as_ref().is_some_and(|waiting| waiting.reason.as_str() != "ProgressDeadlineExceeded")
         })
         .await;
-        wait_for_hold(playground, name, "MemberFailed", "retried-worker").await;
+        wait_for_hold(playground, name, "ProgressDeadlineExceeded", "retried-worker").await;
     });
 }
 
