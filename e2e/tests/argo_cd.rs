@@ -421,6 +421,7 @@ impl ArgoCd {
             &format!("--persist-resource-health={}", health == ResourceHealth::InApplication),
             "--app-resync",
             "10",
+            "--app-resync-jitter=0",
         ]);
         let sets = controller(Tool::ArgocdApplicationsetController)
             .args([

@@ -144,7 +144,7 @@ fn check_comparison(app: &Value) -> Option<Readiness> {
 
 /// Returns the readiness of an Application whose last sync keeps it from being ready.
 fn check_sync(app: &Value, last: LastSync, expected: Expectation<'_>) -> Option<Readiness> {
-    let mut detail = format_detail(app, &["/status/operationState/message", "/status/health/message"]);
+    let mut detail = format_detail(app, &["/status/operationState/message"]);
     let failed = faults::list_failed_tasks(app);
     if !failed.is_empty() {
         detail = format!(": {}{detail}", format_list(&failed));
@@ -156,6 +156,10 @@ fn check_sync(app: &Value, last: LastSync, expected: Expectation<'_>) -> Option<
         }
         LastSync::Running if WAITING_SYNCS.iter().any(|text| detail.contains(text)) => {
             Readiness::Held(format!("Argo CD holds the sync{detail}"))
+        }
+        // Each retry clears the results of the attempt before.
+        LastSync::Running if app["status"]["operationState"]["retryCount"].as_u64() > Some(0) => {
+            Readiness::InProgress(format!("sync has failed and is retried{detail}"))
         }
         LastSync::Running | LastSync::Obsolete => Readiness::InProgress(format!("sync in progress{detail}")),
         _ if needs_sync && source::is_hydrating(app) => {

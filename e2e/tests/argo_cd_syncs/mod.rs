@@ -89,7 +89,9 @@ async fn rule_86_old_faults_and_settings_of_real_argo_cd_are_not_blamed_on_the_r
             app(Host::Central, "cron-central").failed_cron_job_is_excused().boxed_local(),
             app(Host::Indirect, "cron-hidden").failed_cron_job_that_hides_the_workloads_holds().boxed_local(),
             app(Host::Local, "manual").manual_sync_is_refused(&Value::Null).boxed_local(),
-            app(Host::Central, "disabled").manual_sync_is_refused(&json!({"enabled": false})).boxed_local(),
+            app(Host::Central, "disabled")
+                .manual_sync_is_refused(&json!({"automated": {"enabled": false}}))
+                .boxed_local(),
             app(Host::Local, "sources").only_the_source_that_counts_can_be_rolled_out().boxed_local(),
             app(Host::Local, "image").image_needs_an_ignore_rule_without_self_heal().boxed_local(),
         ])
@@ -105,13 +107,15 @@ impl<'a> App<'a> {
 
     /// The release has the image `tag`. By default, Argo CD retries a failed sync for longer than the deadline.
     async fn failed_smoke_test_is_rolled_back(self, tag: &str, policy: Value) {
+        let cause =
+            if policy["retry"].is_null() { "sync has failed and is retried" } else { "PostSync hook Job shop/" };
         self.publish("v1", &[self.deployment("v1"), self.smoke_test("v1")]).await;
         self.publish("v2", &[self.deployment(tag), self.smoke_test("fails")]).await;
         self.publish("v3", &[self.deployment(tag), self.smoke_test("v3")]).await;
         self.install(json!({"syncPolicy": policy})).await;
         self.roll_out("v2").await;
         self.expect_rollback(1, "v1").await;
-        wait_for_describe(self.playground, self.name, &[&format!("PostSync hook Job shop/{}", self.name)]).await;
+        wait_for_describe(self.playground, self.name, &[cause]).await;
         self.roll_out("v3").await;
         self.expect_success(2, tag).await;
     }
@@ -175,10 +179,10 @@ impl<'a> App<'a> {
         self.expect_success(1, "v2").await;
     }
 
-    async fn manual_sync_is_refused(self, automated: &Value) {
+    async fn manual_sync_is_refused(self, policy: &Value) {
         self.publish_deployments().await;
         self.install(json!({})).await;
-        self.patch_spec(&json!({"syncPolicy": {"automated": automated}})).await;
+        self.patch_spec(&json!({"syncPolicy": policy})).await;
         let rollout = self.rollout("spec.source.targetRevision", "v2");
         expect_refusal(self.playground, self.name, &rollout, "Rejected", "spec.syncPolicy.automated").await;
         self.wait_for(".spec.source.targetRevision", "v1").await;
