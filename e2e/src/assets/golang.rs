@@ -26,6 +26,7 @@ const LARGE_PACKAGES: [&str; 10] = [
 ];
 /// Defers the compiler's garbage collection until it reaches this memory limit, which cuts compile time by a third.
 const GC_ENV: [(&str, &str); 2] = [("GOGC", "off"), ("GOMEMLIMIT", "1500MiB")];
+const ALERTMANAGER_MODULE: &str = "github.com/prometheus/alertmanager";
 
 /// Builds `tools` from the Go module in `source` into `target`. `names` describes them in progress messages.
 pub(super) async fn build(
@@ -64,8 +65,14 @@ pub(super) async fn build(
     {
         progress.line("Tip: with micromamba, mamba or conda on the PATH, most of these are downloaded instead");
     }
-    let (flags, packages) = (flags(origin, tools), packages(origin));
+    let (mut flags, packages) = (flags(origin, tools), packages(origin));
     let log = target.join("build.log");
+    let scratch = target.join("scratch");
+    if origin == Origin::Alertmanager {
+        let download = command(&["mod", "download", "-json", ALERTMANAGER_MODULE]);
+        run_build(&download, &log, names, progress, |_| "Still downloading".to_owned()).await?;
+        flags.push(replace_alertmanager_ui(source, &tail(&log, usize::MAX), &scratch)?);
+    }
     // `go list` also downloads missing modules.
     let list = command(&["list", "-deps"]).args(&flags).args(packages);
     run_build(&list, &log, names, progress, |_| "Still downloading".to_owned()).await?;
@@ -79,6 +86,7 @@ pub(super) async fn build(
         .args(packages);
     let describe_progress = |log: &str| format!("Compiled {} of {count} packages", log.lines().count());
     let elapsed = run_build(&launch, &log, names, progress, describe_progress).await?;
+    let _ = std::fs::remove_dir_all(&scratch);
     for tool in tools {
         if tool.name() != origin.module() && !origin.has_separate_binaries() {
             let link = target.join(tool.name());
@@ -86,6 +94,40 @@ pub(super) async fn build(
         }
     }
     progress.line(format!("Built in {}", format_duration(elapsed)));
+    Ok(())
+}
+
+/// Copies Alertmanager's module to `scratch` with an empty web UI, and returns the flag that builds from that copy. `download`
+/// is the output of `go mod download -json`.
+///
+/// The module embeds a UI that npm must build first, and Go allows no overlay in its module cache.
+fn replace_alertmanager_ui(source: &Path, download: &str, scratch: &Path) -> Result<String> {
+    let json = download.find('{').and_then(|start| download.get(start..)).unwrap_or(download);
+    let module: serde_json::Value =
+        serde_json::from_str(json).context("failed to parse the output of go mod download")?;
+    let copy = scratch.join("alertmanager");
+    copy_tree(Path::new(module["Dir"].as_str().context("go mod download printed no directory")?), &copy)?;
+    disk::create_dir(&copy.join("ui/app/dist"))?;
+    disk::write(&copy.join("ui/app/dist/index.html"), "")?;
+    let manifest = scratch.join("go.mod");
+    let original = disk::read(&source.join("go.mod"))?;
+    disk::write(&manifest, format!("{original}\nreplace {ALERTMANAGER_MODULE} => \"{}\"\n", copy.display()))?;
+    disk::write(&scratch.join("go.sum"), disk::read(&source.join("go.sum"))?)?;
+    Ok(format!("-modfile={}", manifest.display()))
+}
+
+/// Copies a directory. The new directories are writable, unlike those in the module cache.
+fn copy_tree(from: &Path, to: &Path) -> Result<()> {
+    disk::create_dir(to)?;
+    for entry in std::fs::read_dir(from).with_context(|| format!("failed to list \"{}\"", from.display()))? {
+        let entry = entry?;
+        let (path, copy) = (entry.path(), to.join(entry.file_name()));
+        if path.is_dir() {
+            copy_tree(&path, &copy)?;
+        } else {
+            std::fs::copy(&path, &copy).with_context(|| format!("failed to copy \"{}\"", path.display()))?;
+        }
+    }
     Ok(())
 }
 
