@@ -7,7 +7,7 @@ ARGS ?=
 # Runs only the tests whose names contain this text, for example `make test-long FILTER=certificates`.
 FILTER :=
 # Test targets that `cargo test` skips and that need third-party software.
-THIRD_PARTY_TESTS := --test addons --test flux --test argo_cd --test argo_rollouts --test collector --test inventories --test monitoring_stacks --test unanswered_requests --test victoria_metrics
+THIRD_PARTY_TESTS := --test addons --test alert_replicas --test flux --test argo_cd --test argo_rollouts --test collector --test inventories --test monitoring_stacks --test unanswered_requests --test victoria_metrics
 # The binaries that generate files, or whose --help is documented. They are built with --workspace, so that features
 # are unified as in the tests and no dependency is compiled twice.
 GENERATORS := --bin crdgen --bin api-reference --bin kubectl-clusterrollout --bin global-controller --bin cluster-agent

@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+4ef93f21
+    rollout.example.com/release: 0.1.0+877e34bd
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -119,7 +119,7 @@ spec:
                       watchdog:
                         description: |-
                           An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
-                          as healthy, once the controller has received any alert.
+                          as healthy, as long as Alertmanager answers.
                         nullable: true
                         properties:
                           alertname:
@@ -131,8 +131,8 @@ spec:
                           silentSeconds:
                             default: 300
                             description: |-
-                              The time without a notification after which the alert is considered missing, as seconds or a string such as 5m. Must
-                              be greater than Alertmanager's repeat_interval for the alert. 30s to 24h. Defaults to 5m.
+                              The time since Alertmanager last received the alert after which it is considered missing, as seconds or a string such as 5m. Must
+                              be greater than the interval at which Prometheus resends alerts, which is up to 2m by default. 30s to 24h. Defaults to 5m.
                             maximum: 86400.0
                             minimum: 30.0
                             nullable: true
@@ -1453,7 +1453,7 @@ spec:
                                 watchdog:
                                   description: |-
                                     An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
-                                    as healthy, once the controller has received any alert.
+                                    as healthy, as long as Alertmanager answers.
                                   nullable: true
                                   properties:
                                     alertname:
@@ -1465,8 +1465,8 @@ spec:
                                     silentSeconds:
                                       default: 300
                                       description: |-
-                                        The time without a notification after which the alert is considered missing, as seconds or a string such as 5m. Must
-                                        be greater than Alertmanager's repeat_interval for the alert. 30s to 24h. Defaults to 5m.
+                                        The time since Alertmanager last received the alert after which it is considered missing, as seconds or a string such as 5m. Must
+                                        be greater than the interval at which Prometheus resends alerts, which is up to 2m by default. 30s to 24h. Defaults to 5m.
                                       maximum: 86400.0
                                       minimum: 30.0
                                       nullable: true

@@ -130,6 +130,7 @@ data:
       alertmanagers:
         []
       resendSeconds: 30
+      warmUpSeconds: 150
     log:
       format: json
 kind: ConfigMap

@@ -18,8 +18,6 @@ use crate::process::Launch;
 const GROUP_WAIT: &str = "1s";
 /// Longer than any test, so that a duplicate notification indicates a bug.
 const REPEAT_INTERVAL: &str = "1h";
-/// Repeat interval of alerts sent to controllers. The watchdog alert must arrive at least every 30s.
-const WATCHDOG_INTERVAL: &str = "5s";
 
 /// An Alertmanager instance. Start and stop it through its [`Part`].
 #[derive(Debug)]
@@ -39,17 +37,6 @@ pub struct AlertmanagerSetup<'a> {
     pub dir: &'a Path,
     /// Log directory.
     pub logs: &'a Path,
-}
-
-/// Notification receivers. Each notification carries one alert.
-#[derive(Clone, Debug, Default)]
-pub struct Receivers<'a> {
-    /// Webhook URLs that receive the alerts raised by controllers.
-    pub users: &'a [String],
-    /// Controller webhook URLs. They receive all other alerts, repeatedly.
-    pub controllers: &'a [String],
-    /// File with the bearer token that the controller webhooks require.
-    pub token: Option<&'a Path>,
 }
 
 /// A currently active alert.
@@ -85,13 +72,23 @@ impl Alertmanager {
             .args(["--web.listen-address", &address, "--web.external-url", &url, "--cluster.listen-address", ""]);
         let ready = Readiness::Http { url: format!("{url}/-/ready"), ca: None };
         let alertmanager = Self { part: Part::new(name, launch, logs, ready), url, config_file: file, _port: port };
-        alertmanager.set_receivers(&Receivers::default())?;
+        alertmanager.set_webhooks(&[])?;
         Ok(alertmanager)
     }
 
-    /// Writes the receivers to the configuration file. Takes effect on the next start.
-    pub fn set_receivers(&self, receivers: &Receivers<'_>) -> Result<()> {
-        self.set_config(&build_config(receivers))
+    /// Makes these webhooks receive all alerts, one per notification. Takes effect on the next start.
+    pub fn set_webhooks(&self, urls: &[String]) -> Result<()> {
+        let webhooks: Vec<_> = urls.iter().map(|url| json!({"url": url, "send_resolved": true})).collect();
+        self.set_config(&json!({
+            "route": {
+                "receiver": "users",
+                "group_by": ["..."],
+                "group_wait": GROUP_WAIT,
+                "group_interval": GROUP_WAIT,
+                "repeat_interval": REPEAT_INTERVAL,
+            },
+            "receivers": [{"name": "users", "webhook_configs": webhooks}],
+        }))
     }
 
     /// Replaces the configuration file. Takes effect on the next start.
@@ -122,33 +119,4 @@ impl Alertmanager {
         let request = http_client(None)?.post(format!("{}/api/v2/alerts", self.url)).json(alerts);
         request.send().await?.error_for_status().map(drop).context("Alertmanager rejected the alerts")
     }
-}
-
-fn build_config(Receivers { users, controllers, token }: &Receivers<'_>) -> serde_json::Value {
-    let webhook = |url: &String| json!({"url": url, "send_resolved": true});
-    let authenticated_webhook = |url: &String| {
-        let mut webhook = webhook(url);
-        if let Some(token) = token {
-            webhook["http_config"] = json!({"authorization": {"credentials_file": token}});
-        }
-        webhook
-    };
-    json!({
-        "route": {
-            "receiver": "users",
-            "group_by": ["..."],
-            "group_wait": GROUP_WAIT,
-            "group_interval": GROUP_WAIT,
-            "repeat_interval": REPEAT_INTERVAL,
-            "routes": [{
-                "receiver": "controllers",
-                "matchers": ["alertname!~\"Rollout.*\""],
-                "repeat_interval": WATCHDOG_INTERVAL,
-            }],
-        },
-        "receivers": [
-            {"name": "users", "webhook_configs": users.iter().map(webhook).collect::<Vec<_>>()},
-            {"name": "controllers", "webhook_configs": controllers.iter().map(authenticated_webhook).collect::<Vec<_>>()},
-        ],
-    })
 }

@@ -445,15 +445,8 @@ impl Fleet {
         let controllers: Vec<_> =
             (1..=options.controllers).map(|number| Controller::new(&hub, number, &logs)).collect();
         let alertmanagers = prepare_alertmanagers(options, &dir, assets)?;
-        let webhooks: Vec<String> = controllers.iter().map(|entry| format!("{}/api/v1/alerts", entry.url)).collect();
-        let (users, token) = (options.alert_webhooks.as_slice(), dir.alert_token());
-        crate::pki::write_secret(&token, manifests::ALERT_TOKEN)?;
         for alertmanager in &alertmanagers {
-            alertmanager.set_receivers(&alertmanager::Receivers {
-                users,
-                controllers: &webhooks,
-                token: Some(&token),
-            })?;
+            alertmanager.set_webhooks(&options.alert_webhooks)?;
         }
         let members = options.members.iter().map(|name| prepare_member(name, options, &dir, assets));
         let local_remote_agent = || LocalRemoteAgent::prepare(&hub, &controllers, &dir, &binaries.agent, options);

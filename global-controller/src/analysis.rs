@@ -4,6 +4,7 @@
 //! scheduler ─▶ providers ─┬─▶ prometheus ─▶ a configured source
 //!                         ├─▶ web ─▶ a configured source
 //!                         └─▶ members ─▶ member_queries ─▶ the agent's providers
+//! alerts ─▶ the configured Alertmanagers
 //! ```
 //!
 //! A round waits in the `queue` while its Prometheus is busy, and each request then waits for `permits`. No timeout
@@ -12,6 +13,7 @@
 //! The evaluation time is an argument, so all members of one round are measured at the same time however long the round
 //! takes. A result is plain data. Every failure has a reason and is never represented as a number.
 
+pub(crate) mod alerts;
 mod facts;
 mod live_images;
 pub(crate) mod member_queries;

@@ -5,7 +5,7 @@
 //! needs a [`Snapshot`] of all of them.
 //!
 //! A writer sends its notification on the bus before it releases the lock, so a reader that sees a change also finds
-//! its notification. The lock order is member facts, hub cache, store mirror, liveness.
+//! its notification. The lock order is member facts, hub cache, store mirror, liveness, alerts.
 
 pub(crate) mod binding;
 pub(crate) mod bus;
@@ -25,11 +25,12 @@ pub(crate) mod store_loss;
 pub(crate) mod streams;
 pub(crate) mod unreadable;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
 use parking_lot::Mutex;
+use rollout_core::AlertReadings;
 use tokio::time::Instant;
 
 pub(crate) use hub::SharedHub;
@@ -53,6 +54,8 @@ pub(crate) struct Caches {
     pub mirror: Arc<SharedMirror>,
     pub liveness: Arc<Liveness>,
     pub settings: Arc<SharedSettings>,
+    /// What this replica has read from Alertmanager as the leader, by rollout UID.
+    pub alerts: Mutex<BTreeMap<String, AlertReadings>>,
     /// Change notifications for tasks.
     pub bus: Bus,
     /// Change notifications for agent streams.
@@ -75,6 +78,7 @@ impl Caches {
             mirror: Arc::new(SharedMirror::new(hub_member, bus.clone(), Arc::clone(&streams))),
             liveness: Arc::new(Liveness::new(bus.clone())),
             settings: Arc::new(SharedSettings::new(settings, bus.clone())),
+            alerts: Mutex::default(),
             facts: Mutex::new(FactsCache::new(&bus)),
             bus,
             streams,

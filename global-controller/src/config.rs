@@ -80,7 +80,7 @@ pub struct Settings {
     pub sources: Vec<SourceConfig>,
     /// The servers that web checks may call, by name.
     pub web_sources: BTreeMap<String, WebSourceConfig>,
-    /// Alert receivers and delivery settings.
+    /// The Alertmanagers and their settings.
     pub alerts: AlertsConfig,
     /// The receivers of notifications.
     pub notifications: Vec<NotificationReceiver>,
@@ -257,8 +257,9 @@ impl Config {
         }
         let sources = prometheus::validate(prometheus, &mut problems);
         let web_sources = web::validate(web, &mut problems);
-        let gates = Arc::new(gates::validate(gates, &sources, &web_sources, &mut problems));
         let alerts = alerts::validate(alerts, &mut problems);
+        let has_alertmanager = !alerts.alertmanagers.is_empty();
+        let gates = Arc::new(gates::validate(gates, &sources, &web_sources, has_alertmanager, &mut problems));
         let notifications = notifications::validate(notifications, alerts.external_url.as_deref(), &mut problems);
         registries.validate(&mut problems);
         let login = dashboard::validate(dashboard, &mut problems);

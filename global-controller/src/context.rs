@@ -7,6 +7,7 @@ use std::sync::Arc;
 use store::{Store, TermFence};
 use tokio::sync::watch;
 
+use crate::analysis::alerts::Alertmanagers;
 use crate::analysis::{Measurer, MemberQueries, Sources, WebSources};
 use crate::cache::Caches;
 use crate::cache::hub::artifacts::ArtifactPuller;
@@ -35,6 +36,8 @@ pub(crate) struct Context {
     pub sources: Arc<Sources>,
     /// The servers that web checks may call.
     pub web_sources: Arc<WebSources>,
+    /// The Alertmanagers that alert gates read.
+    pub alertmanagers: Arc<Alertmanagers>,
     /// Queries to the members' own Prometheus servers.
     pub member_queries: Arc<MemberQueries>,
     /// True if this replica has had no leader for a while.
@@ -65,6 +68,7 @@ impl Context {
         let caches = Arc::new(Caches::new(hub_member, settings, incidents));
         Self {
             web_sources: Arc::new(WebSources::new(Arc::clone(&caches.settings), secrets.clone())),
+            alertmanagers: Arc::new(Alertmanagers::new(Arc::clone(&caches.settings), secrets.clone())),
             artifacts: Arc::new(ArtifactPuller::new(Arc::clone(&caches.settings), secrets)),
             caches,
             sources: Arc::new(sources),

@@ -31,9 +31,9 @@ alerts:
   externalUrl: https://rollouts.example.com
   labels: {hub: eu}
   resendSeconds: 60
-  webhook: {secretRef: {name: webhook-token, key: token}}
+  warmUpSeconds: 300
   alertmanagers:
-  - {address: "https://alertmanager-0.example.com", secretRef: {name: alert-token, key: token}}
+  - {address: "https://alertmanager-0.example.com", haGroup: main, secretRef: {name: alert-token, key: token}}
   - {address: "http://alertmanager-1:9093/base", bearerTokenFile: /etc/global-controller/alerts/token}
 "#;
 
@@ -124,17 +124,27 @@ async fn source_alertmanager_and_gate_values_reach_the_controller_config() {
     assert_eq!(names, ["central", "second"]);
     assert_eq!(settings.sources[1].external_url.as_deref(), Some("https://metrics.example.com/"));
     assert_eq!(settings.sources[0].credentials, Credentials::Secret { name: "token".into(), key: "token".into() });
-    assert_eq!(readable_secrets(&objects), [&CA_SECRETS[..], &["token", "alert-token", "webhook-token"]].concat());
+    assert_eq!(readable_secrets(&objects), [&CA_SECRETS[..], &["token", "alert-token"]].concat());
     for dir in ["prometheus", "alerts"] {
         let path = format!("/etc/global-controller/{dir}\"");
         assert!(objects.iter().any(|object| object.to_string().contains(&path)), "no Secret is mounted at {path}");
     }
-    let AlertsConfig { alertmanagers, external_url, labels, resend, webhook } = settings.alerts;
-    assert_eq!(webhook, Some(Credentials::Secret { name: "webhook-token".into(), key: "token".into() }));
+    let AlertsConfig { alertmanagers, external_url, labels, resend, ha_groups, warm_up } = settings.alerts;
+    assert_eq!((ha_groups["https://alertmanager-0.example.com"].as_str(), warm_up.as_secs()), ("main", 300));
     let addresses: Vec<_> = alertmanagers.iter().map(|entry| entry.server.address.as_str()).collect();
     assert_eq!(addresses, ["https://alertmanager-0.example.com", "http://alertmanager-1:9093/base"]);
     assert_eq!(external_url.as_deref(), Some("https://rollouts.example.com"));
     assert_eq!((labels["hub"].as_str(), resend.as_secs()), ("eu", 60));
+}
+
+#[tokio::test]
+async fn leftover_alert_webhook_is_rejected_with_its_replacement() {
+    let assets = Assets::ensure(&[Tool::Helm], &Progress::stderr()).await.unwrap();
+    let error = charts::template(&assets, "rollout-hub", &["--set=alerts.webhook.bearerTokenFile=/token"]).await;
+    let error = format!("{:#}", error.unwrap_err());
+    assert!(error.contains("list your Alertmanagers in alerts.alertmanagers"), "{error}");
+    // `helm upgrade --reuse-values` keeps the former default.
+    render_hub_chart(&["--set-json=alerts.webhook={}"]).await;
 }
 
 #[tokio::test]

@@ -162,7 +162,8 @@ pub enum QueryLanguage {
     Other,
 }
 
-/// Selects the alerts that fail the gate. The controller receives alerts through an Alertmanager webhook.
+/// Selects the alerts that fail the gate. The controller reads them from the Alertmanagers in its configuration.
+/// Silenced and inhibited alerts count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct AlertGate {
@@ -185,7 +186,7 @@ pub struct AlertGate {
     #[schemars(length(min = 1, max = 128), regex(pattern = "^[a-zA-Z_][a-zA-Z0-9_]*$"))]
     pub cluster_label: String,
     /// An always-firing alert that proves that the alerting pipeline works. If unset, the absence of alerts is treated
-    /// as healthy, once the controller has received any alert.
+    /// as healthy, as long as Alertmanager answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog: Option<Watchdog>,
 }
@@ -199,8 +200,8 @@ pub struct Watchdog {
     #[serde(default = "default_watchdog")]
     #[schemars(length(min = 1, max = 128))]
     pub alertname: String,
-    /// The time without a notification after which the alert is considered missing, as seconds or a string such as 5m. Must
-    /// be greater than Alertmanager's repeat_interval for the alert. 30s to 24h. Defaults to 5m.
+    /// The time since Alertmanager last received the alert after which it is considered missing, as seconds or a string such as 5m. Must
+    /// be greater than the interval at which Prometheus resends alerts, which is up to 2m by default. 30s to 24h. Defaults to 5m.
     #[serde(default = "default_silent_seconds")]
     #[schemars(schema_with = "silence_schema")]
     pub silent_seconds: Seconds,

@@ -113,9 +113,10 @@ web:
   filesSecretName: ""
 
 alerts:
-  # Alertmanagers that receive alerts for failed gates, rollbacks and waiting rollouts. Each has an `address`, and
-  # optionally `tls`, `bearerTokenFile`, `basicAuth`, `secretRef`, `oauth2`, `headers` and `timeoutSeconds`. Every
-  # Alertmanager receives every alert. Reloaded without a restart.
+  # Alertmanagers that receive alerts for failed gates, rollbacks and waiting rollouts, and that alert gates read. Each
+  # has an `address`, and optionally `haGroup`, `tls`, `bearerTokenFile`, `basicAuth`, `secretRef`, `oauth2`, `headers`
+  # and `timeoutSeconds`. Every Alertmanager receives every alert. A gate needs an answer from each, or from one of
+  # those with the same `haGroup`. Reloaded without a restart.
   alertmanagers: []
   # External URL of the dashboard, for the link in each alert.
   externalUrl: ""
@@ -123,9 +124,9 @@ alerts:
   labels: {}
   # Interval at which firing alerts are resent, from 1 to 300 seconds.
   resendSeconds: 30
-  # Bearer token of the webhook receiver through which Alertmanager sends alerts to gates:
-  # `{secretRef: {name: NAME, key: KEY}}` or `{bearerTokenFile: PATH}`. If empty, the receiver is disabled.
-  webhook: {}
+  # Time after its start in which an Alertmanager may still lack alerts, so that no alert gate passes, from 0 to 3600
+  # seconds. It must exceed the interval at which Prometheus resends alerts.
+  warmUpSeconds: 150
   # Secret to mount at `/etc/global-controller/alerts`, for credential and certificate files.
   filesSecretName: ""
 

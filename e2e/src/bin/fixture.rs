@@ -34,6 +34,7 @@ async fn record(arguments: Arguments) -> Result<()> {
     // The Secret does not exist, so the notifications stay in the outbox.
     let receiver = json!({"name": "chat", "type": "Slack", "addressSecretRef": {"name": "chat", "key": "url"}});
     options.hub_values.insert("notifications".to_owned(), json!({"receivers": [receiver]}));
+    options.alertmanagers = 1;
     options.commit = Some(build.clone());
 
     let unfinished = Fixture { dir: dir.with_extension("unfinished") };

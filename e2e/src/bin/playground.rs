@@ -52,7 +52,7 @@ struct Up {
     /// Also run Prometheus with simulated traffic. Edit DIR/traffic.json to change the traffic.
     #[arg(long)]
     prometheus: bool,
-    /// Also run an Alertmanager that receives the controllers' alerts.
+    /// Also run an Alertmanager that receives the controllers' alerts, and that alert gates read.
     #[arg(long)]
     alertmanager: bool,
     /// Directory for data, logs and state.json.

@@ -73,11 +73,6 @@ impl PlaygroundDir {
         self.path.join("kubeconfigs")
     }
 
-    /// Returns the file with the token that Alertmanagers use for the controllers' webhook.
-    pub(super) fn alert_token(&self) -> PathBuf {
-        self.path.join("hub").join("alert-token")
-    }
-
     /// Returns the fault injection file.
     pub(super) fn fault_file(&self) -> PathBuf {
         self.path.join("faults").join("fault")

@@ -9,14 +9,13 @@ use super::Fleet;
 use super::charts::{self, NAMESPACE};
 use super::controllers::{NAME_IN_CHART, STATEFUL_SET, agents_urls};
 use super::options::Options;
+use crate::alertmanager::Alertmanager;
 use crate::assets::Assets;
 use crate::objects::{namespace, secret};
 use crate::pki::{CertificateAuthority, MEMBER_ORGANIZATION, REMOTE_AGENT_ORGANIZATION, REPLICA_ORGANIZATION};
 
 /// Alert resend interval. Short, because a test waits for a resend.
 const RESEND_SECONDS: u64 = 10;
-/// Bearer token that Alertmanagers use for the controllers' webhook.
-pub(super) const ALERT_TOKEN: &str = "playground";
 /// Source name under which rollouts reference the playground's Prometheus.
 const SOURCE: &str = "central";
 /// Directory of the fault injection file in a controller's pod.
@@ -47,7 +46,8 @@ impl Manifests<'_> {
         // The fault injection file uses a `hostPath` volume, which the restricted standard forbids.
         let mut objects = vec![namespace(NAMESPACE, !self.options.faults)];
         objects.extend(self.options.inventories.iter().map(|(_, name)| namespace(name, false)));
-        objects.push(secret(NAMESPACE, "alerts", &json!({"token": ALERT_TOKEN})));
+        // Tests add their certificate files to this Secret.
+        objects.push(secret(NAMESPACE, "alerts", &json!({})));
         for mut object in crds::yaml::documents::<Value>(&text)? {
             self.patch_object(&mut object)?;
             objects.push(object);
@@ -113,8 +113,8 @@ impl Manifests<'_> {
 
     fn hub_values(&self) -> Value {
         let Self { fleet, options, .. } = self;
-        let alertmanagers: Vec<_> =
-            fleet.alertmanagers.iter().map(|alertmanager| json!({"address": alertmanager.url()})).collect();
+        let urls = fleet.alertmanagers.iter().map(Alertmanager::url).chain(options.external_alertmanager.as_deref());
+        let alertmanagers: Vec<_> = urls.map(|url| json!({"address": url})).collect();
         let mut values = self.common_values();
         values["replicaCount"] = json!(fleet.controllers.len());
         values["agents"] = json!({"address": agents_urls(&fleet.controllers).join(",")});
@@ -129,7 +129,7 @@ impl Manifests<'_> {
             "resendSeconds": RESEND_SECONDS,
             "labels": {"hub": "playground"},
             "filesSecretName": "alerts",
-            "webhook": {"bearerTokenFile": "/etc/global-controller/alerts/token"},
+            "warmUpSeconds": 0,
         });
         values["registries"] = json!([{"url": fleet.registry.url(), "plainHttp": true}]);
         values["store"] = json!({"cluster": "playground", "etcd": {"endpoints": options.etcd_endpoints}});

@@ -48,8 +48,10 @@ pub struct Options {
     pub hub_values: serde_json::Map<String, serde_json::Value>,
     /// The same for the member chart, by member.
     pub member_values: BTreeMap<String, serde_json::Map<String, serde_json::Value>>,
-    /// Number of standalone Alertmanagers. The controllers send alerts to all of them.
+    /// Number of standalone Alertmanagers. The controllers send alerts to all of them, and alert gates read them.
     pub alertmanagers: usize,
+    /// The URL of a further Alertmanager, which the playground does not run.
+    pub external_alertmanager: Option<String>,
     /// Webhook URLs that each Alertmanager notifies.
     pub alert_webhooks: Vec<String>,
     /// Address of the OTLP collector for controller, agent and API server traces, such as `127.0.0.1:4317`.
@@ -99,6 +101,7 @@ impl Options {
             hub_values: serde_json::Map::new(),
             member_values: BTreeMap::new(),
             alertmanagers: 0,
+            external_alertmanager: None,
             alert_webhooks: Vec::new(),
             collector: None,
             faults: false,
@@ -159,6 +162,13 @@ impl Options {
     #[must_use]
     pub fn with_prometheus(mut self) -> Self {
         self.prometheus = true;
+        self
+    }
+
+    /// Makes the controllers use an Alertmanager that the playground does not run.
+    #[must_use]
+    pub fn with_external_alertmanager(mut self, url: &str) -> Self {
+        self.external_alertmanager = Some(url.to_owned());
         self
     }
 

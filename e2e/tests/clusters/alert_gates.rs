@@ -1,4 +1,4 @@
-//! Alert gates, with a real Alertmanager that calls the controllers' webhook.
+//! Alert gates, with a real Alertmanager that the controllers read. `tests/alert_replicas.rs` adds real Prometheus replicas.
 //!
 //! The watchdog is an alert that always fires. If it stops arriving, alert delivery is broken, and the gate holds the
 //! run instead of passing it.
@@ -18,7 +18,7 @@ use serde_json::json;
 const MEMBERS: [&str; 2] = [CANARY, "prod-us-west"];
 
 fn checkout(image: &str, pause: u32) -> String {
-    let analysis = "{alerts: {match: {severity: critical}, watchdog: {silentSeconds: 30}}}";
+    let analysis = "{alerts: {match: {severity: critical}, watchdog: {silentSeconds: 600}}}";
     let targets = format!("targetClusters: [{}]\n  analysis: {analysis}", MEMBERS.join(", "));
     let strategy = format!("{{maxConcurrency: 2, canary: {{steps: [{{setWeight: 10, pause: {pause}}}], soak: 6}}}}");
     rollout("checkout", &targets, image, &strategy)
@@ -48,30 +48,11 @@ async fn rule_27_and_29_firing_alert_rolls_back_and_missing_watchdog_holds() {
     let options = Options::new(dir.path(), 2, 3).named(&MEMBERS).with_alertmanagers(1, &[]);
     let playground = start_fleet(Options { isolation: Isolation::Machine, ..options }).await;
     let alertmanager = &playground.alertmanagers()[0];
-    webhook_requires_token(&playground).await;
     missing_watchdog_holds(&playground, alertmanager).await;
     alert_rolls_back_canary(&playground, alertmanager).await;
     older_alerts_hold_until_they_resolve(&playground, alertmanager).await;
     alertmanager_outage_holds(&playground, alertmanager).await;
     stop_fleet(playground).await;
-}
-
-async fn webhook_requires_token(playground: &Playground) {
-    let client = reqwest::Client::new();
-    for (_, url) in playground.controllers() {
-        let url = format!("{url}/api/v1/alerts");
-        for token in [None, Some("wrong")] {
-            let request = client.post(&url).json(&json!({"alerts": []}));
-            let request = match token {
-                Some(token) => request.bearer_auth(token),
-                None => request,
-            };
-            assert_eq!(request.send().await.unwrap().status().as_u16(), 401, "{token:?}");
-        }
-        let malformed =
-            client.post(&url).bearer_auth("playground").json(&json!({"alerts": [{}]})).send().await.unwrap();
-        assert_eq!(malformed.status().as_u16(), 422);
-    }
 }
 
 async fn missing_watchdog_holds(playground: &Playground, alertmanager: &Alertmanager) {
@@ -81,7 +62,7 @@ async fn missing_watchdog_holds(playground: &Playground, alertmanager: &Alertman
     let message = held.waiting_on.unwrap().message;
     assert_contains_all(
         &message,
-        &["alert Watchdog was not received from cluster prod-us-east for 30s, so other alerts may be missed"],
+        &["alert Watchdog was not received from cluster prod-us-east for 10m, so other alerts may be missed"],
     );
     fire_watchdog(alertmanager).await;
     let done = wait_for_phase(playground, "checkout", Phase::Succeeded).await;
@@ -113,8 +94,7 @@ async fn older_alerts_hold_until_they_resolve(playground: &Playground, alertmana
 
 async fn alertmanager_outage_holds(playground: &Playground, alertmanager: &Alertmanager) {
     let image = "registry.example.com/checkout:v5";
-    apply(playground, &checkout(image, 45)).await;
-    // The outage starts after the preflight, and the pause is long enough for the watchdog to expire.
+    apply(playground, &checkout(image, 15)).await;
     wait_for_status(playground, "checkout", "to update the canary", |status| {
         status.run == 4 && status.counts.assigned > 0
     })
@@ -122,6 +102,10 @@ async fn alertmanager_outage_holds(playground: &Playground, alertmanager: &Alert
     playground.kill_part("alertmanager-1").await.unwrap();
     let held = wait_for_reason(playground, "checkout", "GateNoData").await;
     assert_eq!((held.phase, held.step), (Some(Phase::Holding), 1));
+    assert_contains_all(
+        &held.waiting_on.unwrap().message,
+        &["cannot read the alerts of Alertmanager", alertmanager.url()],
+    );
     assert_eq!(members_with(playground, image).await, [CANARY]);
     playground.start_part("alertmanager-1").await.unwrap();
     fire_watchdog(alertmanager).await;

@@ -15,8 +15,6 @@ use tokio::net::TcpListener;
 
 use crate::common::eventually;
 
-const ROLLOUTS: &str = "rollouts";
-
 /// An Alertmanager whose receivers all record what they get.
 struct Routing {
     alertmanager: Alertmanager,
@@ -26,7 +24,7 @@ struct Routing {
 }
 
 impl Routing {
-    async fn start(route: &Value) -> Self {
+    async fn start(mut config: Value) -> Self {
         let deliveries = Arc::<Mutex<BTreeSet<String>>>::default();
         let recorded = Arc::clone(&deliveries);
         let record = move |Json(notification): Json<Value>| async move {
@@ -43,9 +41,10 @@ impl Routing {
         let assets = Assets::ensure(&[Tool::Alertmanager], &Progress::stderr()).await.unwrap();
         let setup = AlertmanagerSetup { name: "alertmanager", dir: dir.path(), logs: dir.path() };
         let alertmanager = Alertmanager::prepare(&assets, &setup).unwrap();
-        let receivers = ["pager", "dead-mans-switch", "database", "audit", ROLLOUTS]
+        let receivers = ["pager", "dead-mans-switch", "database", "audit", "on-call", "release-chat"]
             .map(|name| json!({"name": name, "webhook_configs": [{"url": url}]}));
-        alertmanager.set_config(&json!({"route": route, "receivers": receivers})).unwrap();
+        config["receivers"] = receivers.into_iter().chain([json!({"name": "null"})]).collect();
+        alertmanager.set_config(&config).unwrap();
         alertmanager.part().start().await.unwrap();
         Self { alertmanager, deliveries, _dir: dir }
     }
@@ -62,49 +61,53 @@ impl Routing {
     }
 }
 
-/// Returns the root route after the changes that the guide describes.
-fn follow_guide(root: &Value) -> Value {
-    let guide = std::fs::read_to_string(e2e::repository().join("docs/guides/metric-analysis.md")).unwrap();
+/// Returns a configuration after the changes that the guide describes.
+fn follow_guide(existing: &Value) -> Value {
+    let guide = std::fs::read_to_string(e2e::repository().join("docs/guides/notifications.md")).unwrap();
     let block = guide.split("```yaml\n").find(|block| block.starts_with("route:")).unwrap();
-    let mut config: Value = crds::yaml::from_str(block.split_once("```").unwrap().0).unwrap();
-    assert_eq!(config["receivers"][0]["name"], ROLLOUTS);
-    let mut routes = config["route"]["routes"].take();
-    routes.as_array_mut().unwrap().last_mut().unwrap()["routes"] = root["routes"].clone();
-    let mut root = root.clone();
-    root["routes"] = routes;
-    root
+    let added: Value = crds::yaml::from_str(block.split_once("```").unwrap().0).unwrap();
+    let mut config = existing.clone();
+    for list in ["/route/routes", "/inhibit_rules"] {
+        let items = [&added, existing].map(|part| part.pointer(list).unwrap().as_array().unwrap().clone());
+        *config.pointer_mut(list).unwrap() = items.concat().into();
+    }
+    config
 }
 
-/// Asserts that the receivers of the user's `routes` get the same alerts with and without the guide's routes.
+/// Asserts that the user's own alerts reach the same receivers with and without the guide's routes.
 async fn assert_guide_only_adds(routes: Value, expected: &[&str]) {
-    let root = json!({"receiver": "pager", "group_wait": "1s", "group_interval": "1h", "routes": routes});
-    let alerts = [
+    let root = json!({"receiver": "pager", "group_by": ["..."], "group_wait": "1s", "routes": routes});
+    let inhibition = json!({"source_matchers": ["severity=critical"], "target_matchers": ["severity=~warning|info"], "equal": ["namespace", "alertname"]});
+    let existing = json!({"route": root, "inhibit_rules": [inhibition]});
+    let mut alerts = vec![
         json!({"alertname": "Watchdog", "severity": "none"}),
         json!({"alertname": "Errors", "severity": "critical"}),
         json!({"alertname": "Latency", "severity": "warning"}),
         json!({"alertname": "DiskFull", "severity": "critical", "team": "database"}),
         json!({"alertname": "Login", "severity": "critical", "team": "audit"}),
-        json!({"alertname": "RolloutGateFailed", "severity": "critical"}),
+        // A user's own alert, such as one about Argo Rollouts.
+        json!({"alertname": "RolloutDegraded", "severity": "critical"}),
     ];
-    let before = Routing::start(&root).await;
+    let before = Routing::start(existing.clone()).await;
     before.assert_delivers(&alerts, expected).await;
     before.alertmanager.part().stop().await;
 
-    let after = Routing::start(&follow_guide(&root)).await;
-    let mut expected = expected.to_vec();
-    expected.extend(["rollouts Watchdog", "rollouts Errors", "rollouts DiskFull", "rollouts Login"]);
-    after.assert_delivers(&alerts, &expected).await;
-    // The pager gets this one after the group interval, but a gate cannot wait for that.
-    expected.push("rollouts Later");
-    after.assert_delivers(&[json!({"alertname": "Later", "severity": "critical"})], &expected).await;
+    for (name, severity) in
+        [("GateFailed", "critical"), ("RollingBack", "warning"), ("ApprovalWaiting", "info"), ("Held", "warning")]
+    {
+        let name = format!("Rollout{name}");
+        alerts.push(json!({"alertname": name, "severity": severity, "hub": "eu", "rollout": "checkout", "run": "1"}));
+    }
+    let added = ["on-call RolloutGateFailed", "release-chat RolloutApprovalWaiting", "release-chat RolloutHeld"];
+    let after = Routing::start(follow_guide(&existing)).await;
+    after.assert_delivers(&alerts, &[expected, &added].concat()).await;
     after.alertmanager.part().stop().await;
 }
 
 #[tokio::test]
 async fn guide_takes_no_alert_from_the_default_receiver() {
-    let expected =
-        ["pager Watchdog", "pager Errors", "pager Latency", "pager DiskFull", "pager Login", "pager RolloutGateFailed"];
-    assert_guide_only_adds(json!([]), &expected).await;
+    let expected = ["pager Errors", "pager Latency", "pager DiskFull", "pager Login", "pager RolloutDegraded"];
+    assert_guide_only_adds(json!([{"matchers": ["alertname=Watchdog"], "receiver": "null"}]), &expected).await;
 }
 
 #[tokio::test]
@@ -120,7 +123,7 @@ async fn guide_takes_no_alert_from_existing_routes() {
         "audit Login",
         "pager Errors",
         "pager Latency",
-        "pager RolloutGateFailed",
+        "pager RolloutDegraded",
     ];
     assert_guide_only_adds(routes, &expected).await;
 }

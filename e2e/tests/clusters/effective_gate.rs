@@ -27,7 +27,6 @@ const NO_PAUSE: &str = "{canary: {steps: [{setWeight: 10}, {setWeight: 50}]}}";
 static IN_CI: Group =
     Group::new(&shared::TWO_WITH_PROMETHEUS).with_clean_up(|playground| Box::pin(delete_workloads(playground)));
 
-/// Its Alertmanager only gets the controller's alerts, so the hub never receives one.
 static FLEET: SharedFleet = SharedFleet::new("effective-gate", |dir| {
     let rules = json!([{"apiGroups": [""], "resources": ["configmaps"]}, {"apiGroups": ["apps"], "resources": ["deployments"]}]);
     Options::new(dir, 2, 1).with_prometheus().with_alertmanagers(1, &[]).with_manifests("shop", rules)
@@ -186,19 +185,6 @@ fn alert_rule_adds_to_the_default_gate() {
         let app = App::start(playground, "alert-rule").await;
         app.release(FAILING, ONE_PAUSE, json!({"alerts": {"match": {"severity": "critical"}}})).await;
         app.assert_rolled_back(&["success-rate failed"]).await;
-    });
-}
-
-#[test]
-#[ignore = "make test-long"]
-fn alert_rule_is_no_evidence_on_a_hub_without_alerts() {
-    LONG.run(async |playground| {
-        let app = App::start(playground, "only-alerts").await;
-        let analysis = json!({"defaultGate": false, "alerts": {"match": {"severity": "critical"}}});
-        app.release(FAILING, ONE_PAUSE, analysis).await;
-        let status = app.wait_for_outcome(3, Some(Reason::GateNoData)).await;
-        assert_eq!(status.waiting_on.map(|waiting| waiting.reason), Some(Reason::GateNoData));
-        assert_eq!(app.list_tags().await, [FAILING, "v1"]);
     });
 }
 

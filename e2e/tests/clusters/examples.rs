@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::Phase;
 use e2e::playground::{ALL_MEMBERS, Playground, Rule};
 use e2e::repository;
-use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use crate::common::{
@@ -23,8 +22,6 @@ enum Check {
     Image,
     /// Like `Image`, after an approval.
     Approval,
-    /// Like `Image`, while the watchdog alert fires.
-    Watchdog,
     /// The canary is updated and the run is put on hold, because the playground does not have the metric.
     NoData,
     /// Like `Image`, with one member in each stage and with each approval in turn.
@@ -50,7 +47,7 @@ type StageApproval = (&'static str, i32, usize);
 
 /// Examples that run on a fleet whose pauses are plain timers.
 const WITHOUT_PROMETHEUS: [(&str, Check); 16] = [
-    ("alert-gate.yaml", Check::Watchdog),
+    ("alert-gate.yaml", Check::Image),
     ("approval.yaml", Check::Approval),
     ("argo-cd.yaml", Check::ArgoCd),
     ("artifact.yaml", Check::Artifact),
@@ -235,10 +232,6 @@ async fn check_examples(playground: &Playground, examples: &[(&str, Check)], pau
                 playground.plugin().ok(&["approve", &name, "--step", "1"]).await.unwrap();
                 wait_for_image_everywhere(playground, &name, &image).await;
             }
-            Check::Watchdog => {
-                send_watchdog(playground).await;
-                wait_for_image_everywhere(playground, &name, &image).await;
-            }
             Check::NoData => check_latency_gate(playground, &name, &image).await,
             Check::Stages(_, approvals) => {
                 approve_stages(playground, &name, &image, approvals).await;
@@ -330,16 +323,6 @@ async fn approve_stages(playground: &Playground, name: &str, image: &str, approv
         assert_eq!(members_with(playground, image).await, expected, "before the approval in {stage}");
         playground.plugin().ok(&["approve", name, "--stage", stage, "--step", &step.to_string()]).await.unwrap();
     }
-}
-
-/// Posts the watchdog alert to the controller's webhook, as Alertmanager would.
-async fn send_watchdog(playground: &Playground) {
-    let now = Timestamp::now();
-    let alert = json!({"status": "firing", "labels": {"alertname": "Watchdog"}, "fingerprint": "0123456789abcdef",
-                       "startsAt": now.to_string(), "endsAt": (now + SignedDuration::from_mins(5)).to_string()});
-    let url = format!("{}/api/v1/alerts", playground.controllers()[0].1);
-    let request = reqwest::Client::new().post(url).bearer_auth("playground").json(&json!({"alerts": [alert]}));
-    request.send().await.unwrap().error_for_status().unwrap();
 }
 
 async fn check_latency_gate(playground: &Playground, name: &str, image: &str) {

@@ -30,7 +30,7 @@ const ALL_OPTIONS: [&[&str]; 2] = [
     &[
         "--set=uninstall.hook=Always,remoteAgents.replicas=1,inventory.namespaces={clusters}",
         "--set=inventory.from={kubefed,cluster-profile,open-cluster-management,karmada,cluster-api,argo-cd}",
-        r#"--set-json=alerts.webhook={"secretRef": {"name": "credentials", "key": "token"}}"#,
+        r#"--set-json=alerts.alertmanagers=[{"address": "https://alertmanager", "secretRef": {"name": "credentials", "key": "token"}}]"#,
     ],
     &[
         "--set=analysis.jobs.enabled=true,analysis.web.enabled=true,failures.logLines=1,workloads.namespaces={shop}",

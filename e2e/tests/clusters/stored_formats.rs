@@ -13,8 +13,8 @@ use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
 
 use crate::common::{
-    HIGH_TRAFFIC, TIMEOUT, controllers, delete_and_withdraw, eventually, kubectl_on, start_fleet_early, status,
-    stop_fleet, wait_for_phase, wait_for_reason,
+    HIGH_TRAFFIC, TIMEOUT, controllers, delete_and_withdraw, eventually, fake_alertmanager, kubectl_on,
+    start_fleet_early, status, stop_fleet, wait_for_phase, wait_for_reason,
 };
 
 /// What lets a recorded rollout continue.
@@ -93,7 +93,8 @@ async fn runs_of_format_2_finish() {
 async fn runs_are_recovered_from_the_hub_and_the_members() {
     for fixture in Fixture::all() {
         let dir = TestDir::new("format-recovery").unwrap();
-        let fleet = start_fleet_early(fleet_options(dir.path())).await;
+        let fleet =
+            start_fleet_early(fleet_options(dir.path()).with_external_alertmanager(fake_alertmanager::url())).await;
         fixture.load_without_store(&fleet).await.unwrap();
         // The recovery would wait a minute for this member.
         fleet.kubectl().ok(&["delete", "membercluster", "never-connected"]).await.unwrap();
@@ -120,10 +121,9 @@ async fn runs_are_recovered_from_the_hub_and_the_members() {
 async fn finish_runs(format: u32) {
     let fixture = Fixture::of_format(format);
     let dir = TestDir::new(&format!("format-{format}")).unwrap();
-    let fleet = start_fleet_early(fleet_options(dir.path())).await;
+    let fleet = start_fleet_early(fleet_options(dir.path()).with_external_alertmanager(fake_alertmanager::url())).await;
     fleet.set_traffic_rule(ALL_MEMBERS, HIGH_TRAFFIC).unwrap();
     fixture.load(&fleet).await.unwrap();
-    send_watchdog_alert(&fleet).await;
 
     // The statuses are those of the recording until the controller and the agents are at work, which this rollback shows.
     wait_for_phase(&fleet, "rolling-back", Phase::RolledBack).await;
@@ -144,15 +144,6 @@ async fn finish_runs(format: u32) {
     assert_eq!(kubectl_on(&fleet, MEMBERS[0], &read_tag).await, "v1", "the agent restores its snapshot");
     delete_and_withdraw(&fleet, OWN_METRIC).await;
     stop_fleet(fleet).await;
-}
-
-/// The recorded Watchdog alert is too old to show that alerts arrive.
-async fn send_watchdog_alert(playground: &Playground) {
-    let now = jiff::Timestamp::now().to_string();
-    let alert = json!({"status": "firing", "fingerprint": "a1", "labels": {"alertname": "Watchdog"}, "startsAt": now, "endsAt": now});
-    let request = reqwest::Client::new().post(format!("{}/api/v1/alerts", controllers::dashboard_url(playground)));
-    let response = request.bearer_auth("playground").json(&json!({"alerts": [alert]})).send().await.unwrap();
-    response.error_for_status().unwrap();
 }
 
 async fn finish_rollouts(playground: &Playground) {

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use crate::common::{
     EAST, HIGH_TRAFFIC, MARS, V1, V2, WEST, apply, assert_contains_all, assert_fails, controllers, eventually,
-    label_member, members_with, shared, wait_for_phase, wait_for_reason, wait_for_run, wait_for_status,
+    fake_alertmanager, label_member, members_with, shared, wait_for_phase, wait_for_reason, wait_for_run,
+    wait_for_status,
 };
 
 fn read_example(file: &str) -> String {
@@ -138,25 +139,14 @@ fn rule_74_regions_wait_for_office_hours_and_an_alert_rolls_back_at_night() {
         // The fix waits for the window of the first wave, while the last wave soaks the earlier revision.
         wait_for_status(playground, "checkout", "to start the fix", |status| status.runs.len() == 2).await;
         wait_for_window(playground, "office-hours-us").await;
-        let started_at = Timestamp::now();
-        send_alert(playground, "firing", started_at).await;
+        let alert = fake_alertmanager::fire(json!({"alertname": "Errors", "severity": "critical", "cluster": MARS}));
         wait_for_reason(playground, "checkout", "EarlierRevisionRejected").await;
         playground.plugin().ok(&["resume", "checkout", "--reason", "this is the fix"]).await.unwrap();
         wait_for_run(playground, "checkout", 2, Phase::Progressing).await;
         wait_for_window(playground, "office-hours-us").await;
         assert_eq!(members_with(playground, V1).await.len(), 3);
-        send_alert(playground, "resolved", started_at).await;
+        drop(alert);
         hub.ok(&["delete", "csro", "checkout"]).await.unwrap();
         hub.ok(&["label", "membercluster", "--all", "geo-", "wave-"]).await.unwrap();
     });
-}
-
-/// Posts an alert about the last wave to the controller's webhook, as Alertmanager would.
-async fn send_alert(playground: &Playground, status: &str, started_at: Timestamp) {
-    let ends_at = Timestamp::now() + SignedDuration::from_mins(if status == "firing" { 5 } else { 0 });
-    let alert = json!({"status": status, "labels": {"alertname": "Errors", "severity": "critical", "cluster": MARS},
-                       "fingerprint": "00000000000000a1", "startsAt": started_at.to_string(), "endsAt": ends_at.to_string()});
-    let url = format!("{}/api/v1/alerts", controllers::dashboard_url(playground));
-    let request = reqwest::Client::new().post(url).bearer_auth("playground").json(&json!({"alerts": [alert]}));
-    request.send().await.unwrap().error_for_status().unwrap();
 }

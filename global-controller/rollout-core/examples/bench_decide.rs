@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use crds::{ClusterScopeRollout, Fence, GateMode, Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation};
 use rollout_core::{
-    Claims, Command, Decider, DesiredState, Evidence, GateSettings, HubInfo, Inputs, Map, MemberInfo, MemberName,
-    Reachability, ReceivedAlerts, Recovery, RolloutState, RunPhase, TimeDelta, Timestamp, lint, validate,
+    AlertReadings, Claims, Command, Decider, DesiredState, Evidence, GateSettings, HubInfo, Inputs, Map, MemberInfo,
+    MemberName, Reachability, Recovery, RolloutState, RunPhase, TimeDelta, Timestamp, lint, validate,
 };
 
 const SPEC: &str = r#"{
@@ -65,7 +65,7 @@ impl Fleet {
             claims: Claims::default(),
             actions: Vec::new(),
             evidence: Evidence::default(),
-            alerts: ReceivedAlerts::new(),
+            alerts: AlertReadings::new(),
             gates: Arc::new(GateSettings { when_unconfigured: GateMode::TimerOnly, ..GateSettings::default() }),
             hub_fresh: true,
             leading_since: Timestamp::EPOCH,

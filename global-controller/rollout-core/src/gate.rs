@@ -24,7 +24,10 @@ pub(crate) mod usual_shares;
 pub(crate) mod wilson;
 
 pub use address::{Address, AddressError, Origin};
-pub use alerts::{AlertRule, LOST_ALERTS_PREFIX, ReceivedAlert, ReceivedAlerts, WatchdogRule};
+pub use alerts::{
+    AlertQueries, AlertQuery, AlertReading, AlertReadings, AlertRule, AlertmanagerAnswer, AlertmanagerProblem,
+    FiringAlert, WatchdogRule,
+};
 pub use baseline::Baseline;
 pub use check::{CheckTemplate, with_example_values};
 pub use condition::Condition;

@@ -20,7 +20,7 @@ use crate::analysis::assess::hold::Hold;
 use crate::analysis::assess::pause::Outcome;
 use crate::analysis::assess::report::GateReport;
 use crate::analysis::describe::hold::describe_hold;
-use crate::analysis::describe::report::{describe_failure, describe_pause, describe_step_delay};
+use crate::analysis::describe::report::{describe_failure, describe_pause, describe_step_delay, find_alert_remedy};
 use crate::analysis::sources::{missing_source, missing_source_in_run, mode_without_gate};
 use crate::common::{MemberName, RunId, RunNumber, ShortList, TimeDelta, Timestamp};
 use crate::model::{DesiredState, Inputs, MemberPhase, Removal, RollbackCheck, Rollout, RolloutState, Run, RunPhase};
@@ -302,7 +302,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
         return Ok(());
     }
     if let Some(delay) = gate.step_delay() {
-        return Err(WaitingOn::Gate { verdict: None, text: describe_step_delay(&delay), is_hold: false });
+        return Err(WaitingOn::Gate { verdict: None, text: describe_step_delay(&delay), is_hold: false, remedy: None });
     }
     match pause {
         Some(pause) if !pause.passes() => {
@@ -311,6 +311,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
                 verdict: pause.verdict,
                 text: describe_pause(pause),
                 is_hold: pause.is_hold(inputs.now),
+                remedy: find_alert_remedy(pause),
             }));
         }
         None if run.phase.clock().is_some() && mode_without_gate(run, &inputs.gates) == GateMode::Hold => {
@@ -411,5 +412,5 @@ fn failure_reason(run: &Run, failure: &Failure<'_>) -> WaitingOn {
     if run.rules.mode == RollbackMode::Automatic {
         return WaitingOn::Decision;
     }
-    WaitingOn::Gate { verdict: Some(Verdict::Fail), text: describe_failure(failure), is_hold: true }
+    WaitingOn::Gate { verdict: Some(Verdict::Fail), text: describe_failure(failure), is_hold: true, remedy: None }
 }

@@ -55,12 +55,14 @@ mod target;
 mod validate;
 mod waiting;
 
+pub use analysis::assess::alert_coverage::awaits_alert_read;
 pub use analysis::assess::hold::GateHold;
 pub use analysis::assess::preflight::PreflightFinding;
 pub use analysis::describe::delays::Delay;
 pub use analysis::describe::facts::describe_fact;
 pub use analysis::measure::data_end::DataState;
 pub use analysis::measure::requests::{has_request_counts, is_failed_rate};
+pub use analysis::probe::alerts::alert_queries;
 pub use analysis::probe::data_checks::DataCheck;
 pub use analysis::probe::due::{is_measured, measurements_due, needs_cleanup};
 pub use analysis::probe::images::{ImageLookup, image_lookups, unreached_images};

@@ -16,7 +16,7 @@ use crate::analysis::probe::preflight::Preflight;
 use crate::analysis::probe::request::{DueMeasurements, MeasurementRequest};
 use crate::common::{MemberName, RolloutName, TimeDelta, Timestamp};
 use crate::decide::build_run::build_run;
-use crate::gate::{Evidence, GateSettings, ReceivedAlerts};
+use crate::gate::{AlertReadings, Evidence, GateSettings};
 use crate::model::{
     Claims, Clock, DesiredState, HubInfo, Inputs, MIN_BATCH_SIZE, MemberInfo, MemberPhase, MemberRecord, Pipeline,
     Reachability, Rollout, RolloutState, Run, RunPhase, StageProgress,
@@ -195,7 +195,7 @@ fn build_inputs(
         claims: Claims::default(),
         actions: Vec::new(),
         evidence: evidence.clone(),
-        alerts: ReceivedAlerts::new(),
+        alerts: AlertReadings::new(),
         gates: Arc::clone(settings),
         hub_fresh: true,
         leading_since: Timestamp::EPOCH,

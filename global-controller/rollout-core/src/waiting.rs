@@ -437,6 +437,8 @@ pub enum WaitingOn {
         text: String,
         /// Whether the run is on hold because the gate failed or has been undecided for too long.
         is_hold: bool,
+        /// The next step, if it is not the usual one for the verdict.
+        remedy: Option<crds::NextStep>,
     },
     /// The evidence is bad, but the revision may not be the cause.
     GateHold {
@@ -559,9 +561,8 @@ impl WaitingOn {
             Self::Pause { .. } => Reason::Pause,
             Self::Approval { .. } => Reason::Approval,
             Self::Soak { .. } => Reason::Soak,
-            Self::SourceMissing { source: MissingSource::Unknown { .. } } | Self::GateUnconfigured => {
-                Reason::SourceMissing
-            }
+            Self::SourceMissing { source: MissingSource::Unknown { .. } | MissingSource::Alertmanager }
+            | Self::GateUnconfigured => Reason::SourceMissing,
             Self::SourceMissing {
                 source: MissingSource::NotForNamespace { .. } | MissingSource::NotAllowed { .. },
             } => Reason::SourceNotAllowed,

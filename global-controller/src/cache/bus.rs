@@ -53,8 +53,6 @@ pub(crate) enum Notification {
     },
     /// A policy changed. A `ChangeTracker` finds the affected rollouts.
     Policies,
-    /// The alerts received from Alertmanagers changed. This affects rollouts with an alert gate.
-    Alerts,
     /// The undelivered messages for webhooks and Slack changed.
     Outbox,
     /// The leader or its term changed.
@@ -144,8 +142,6 @@ pub(crate) struct DirtySet {
     pub dependencies: BTreeSet<String>,
     /// True if a policy changed.
     pub policies: bool,
-    /// True if the alerts received from Alertmanagers changed.
-    pub alerts: bool,
     /// True if the undelivered messages for webhooks and Slack changed.
     pub outbox: bool,
     /// True if the leader may have changed.
@@ -162,7 +158,6 @@ impl DirtySet {
             Notification::Claims { target } => drop(self.claims.insert(target)),
             Notification::Dependency { name } => drop(self.dependencies.insert(name)),
             Notification::Policies => self.policies = true,
-            Notification::Alerts => self.alerts = true,
             Notification::Outbox => self.outbox = true,
             Notification::Leader => self.leader = true,
             Notification::Everything => self.everything = true,

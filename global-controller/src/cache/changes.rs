@@ -50,9 +50,6 @@ impl ChangeTracker {
             uids.extend(caches.mirror.read().claims().holders_of(target).cloned());
         }
         uids.extend(caches.hub.read().dependents(&dirty.dependencies));
-        if dirty.alerts {
-            uids.extend(caches.mirror.read().rollouts_watching_alerts().cloned());
-        }
         if !changes.is_empty() {
             visit_rollouts(caches, |uid, state, desired| {
                 if changes.iter().any(|(name, old, new)| {

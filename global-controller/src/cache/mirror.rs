@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use rollout_core::{
-    Evidence, Fact, FactKey, Map, MemberMap, ReceivedAlerts, RetainedRejections, RetainedStates, RolloutState,
-    RunHistoryEntry, RunNumber, Timestamp,
+    Evidence, Fact, FactKey, Map, MemberMap, RetainedRejections, RetainedStates, RolloutState, RunHistoryEntry,
+    RunNumber, Timestamp,
 };
 use serde::de::DeserializeOwned;
 use store::KeyChange;
@@ -137,8 +137,6 @@ pub(crate) struct Mirror {
     pub rejections: RetainedRejections,
     /// What the gates have measured, by rollout UID.
     evidence: BTreeMap<String, Evidence>,
-    /// The alerts received from Alertmanagers.
-    alerts: ReceivedAlerts,
     /// The undelivered messages for webhooks and Slack, by store key.
     pub outbox: Map<OutboxRecord>,
 }
@@ -298,12 +296,7 @@ impl Mirror {
         self.evidence.get(uid).cloned().unwrap_or_default()
     }
 
-    /// Returns the alerts received from Alertmanagers.
-    pub fn alerts(&self) -> &ReceivedAlerts {
-        &self.alerts
-    }
-
-    /// Returns the UIDs of the rollouts that received alerts can affect.
+    /// Returns the UIDs of the rollouts that the alerts in Alertmanager can affect.
     pub fn rollouts_watching_alerts(&self) -> impl Iterator<Item = &String> {
         self.rollouts.iter().filter(|(_, stored)| stored.state.watches_alerts()).map(|(uid, _)| uid)
     }
@@ -386,13 +379,12 @@ impl Mirror {
                 Vec::new()
             }
             Some(Key::Fact { uid, key }) => self.apply_fact(uid, &key, change.decode_fact(&key)),
-            Some(Key::Alert { fingerprint }) => self.apply_alert(fingerprint, change.decode()),
             Some(Key::Outbox) => {
                 set_shared(&mut self.outbox, key, change.decode());
                 vec![Notification::Outbox]
             }
             // Decisions are read from the store on demand. Keys from a newer release are ignored.
-            Some(Key::Decision { .. } | Key::Journal) | None => Vec::new(),
+            Some(Key::Decision { .. } | Key::Journal | Key::ObsoleteAlert) | None => Vec::new(),
         }
     }
 
@@ -406,11 +398,6 @@ impl Mirror {
             }
         }
         rollout_changed(uid)
-    }
-
-    fn apply_alert(&mut self, fingerprint: &str, alert: Option<rollout_core::ReceivedAlert>) -> Vec<Notification> {
-        set_shared(&mut self.alerts, fingerprint, alert);
-        vec![Notification::Alerts]
     }
 
     fn apply_artifact_chunk(&mut self, key: &str, value: Option<&[u8]>) -> Vec<Notification> {

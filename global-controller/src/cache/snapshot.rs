@@ -11,9 +11,8 @@ use std::time::Duration;
 use crds::{ActionKind, ClusterScopeRolloutStatus};
 use rollout_core::{
     ActionInfo, Claims, Dependencies, DependencyInfo, DesiredState, GateSettings, HubInfo, HubMember, HubRestore,
-    Inputs, MemberInfo, MemberMap, MemberName, Problem, ProblemScope, Reachability, ReceivedAlerts, Recovery,
-    RolloutState, RunNumber, Summary, Timestamp, check_action_target, is_recovering, select_members, summarize,
-    targets_of,
+    Inputs, MemberInfo, MemberMap, MemberName, Problem, ProblemScope, Reachability, Recovery, RolloutState, RunNumber,
+    Summary, Timestamp, check_action_target, is_recovering, select_members, summarize, targets_of,
 };
 use tokio::time::Instant;
 
@@ -107,7 +106,7 @@ impl Caches {
             },
             actions,
             evidence: mirror.evidence(uid),
-            alerts: if state.watches_alerts() { mirror.alerts().clone() } else { ReceivedAlerts::new() },
+            alerts: self.alerts.lock().get(uid).cloned().unwrap_or_default(),
             gates,
             batch_size: rollout_core::MIN_BATCH_SIZE,
             hub_fresh,

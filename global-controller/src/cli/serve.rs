@@ -186,12 +186,12 @@ pub async fn serve(
     let kube_config = hub_config(&config)?;
     let dashboard_router = |access| {
         let view = Arc::clone(&dashboard_view);
-        server::api::router(&context, &certificate.identity, view, secrets.clone(), kube_config.clone(), access)
+        server::api::router(&context, &certificate.identity, view, kube_config.clone(), access)
     };
     let dashboard = dashboard_router(config.login.dashboard_access(config.listen.dashboard));
     let exposed = dashboard_router(config.login.exposed_access());
     let metrics_auth = config.operations_login.then(|| MetricsAuth::new(kube_config));
-    let operations = server::operations::router(&context, secrets.clone(), metrics_auth);
+    let operations = server::operations::router(&context, metrics_auth);
     let (authenticated, unauthenticated) =
         routes(&context, &certificate, peer_client.clone(), raft_routes, &kube_client);
     let agents =

@@ -28,7 +28,6 @@
 //! | `retained/<uid>/<member>` | `RetainedState`: the previous state that a deleted rollout left |
 //! | `rejections/<uid>` | `Rejections`: the quarantine and the failures that a deleted rollout left |
 //! | `samples/<uid>/<fact>/<member>` | `Fact` of a gate, under the text of its `FactKey` |
-//! | `alerts/<fingerprint>` | an alert received from an Alertmanager, or under `lost-<time>` the record of dropped alerts |
 //! | `outbox/<uid>/<number>` | `OutboxRecord`: the undelivered notifications of a decision |
 //! | `journal/…` | the history; `journal-files/…` and `journal-ends/…` are the store's indexes of it |
 //! | `decisions/<uid>/<number>` | `DecisionRecord`; the number has 12 digits so that keys sort |
@@ -54,6 +53,8 @@ pub(crate) const REWIND: &str = "meta/rewind";
 pub(crate) const CLAIMS_VERSION: &str = "meta/claims";
 /// The prefix of all assignments.
 pub(crate) const ASSIGNMENTS: &str = "assignments/";
+/// The prefix of the alerts that formats 1 and 2 received through a webhook.
+pub(crate) const OBSOLETE_ALERTS: &str = "alerts/";
 /// The prefix of all decisions.
 pub(crate) const DECISIONS: &str = "decisions/";
 
@@ -98,7 +99,7 @@ pub(crate) enum Key<'a> {
     Retained { uid: &'a str, member: &'a str },
     Rejections { uid: &'a str },
     Fact { uid: &'a str, key: FactKey },
-    Alert { fingerprint: &'a str },
+    ObsoleteAlert,
     Outbox,
     Decision { uid: &'a str, number: u64 },
     Journal,
@@ -152,7 +153,7 @@ impl<'a> Key<'a> {
                 let member = (*member != NO_MEMBER).then(|| MemberName::from(*member));
                 Self::Fact { uid, key: FactKey::decode(fact, member)? }
             }
-            ["alerts", fingerprint] => Self::Alert { fingerprint },
+            ["alerts", _] => Self::ObsoleteAlert,
             ["outbox", _, _] => Self::Outbox,
             ["decisions", uid, number] => Self::Decision { uid, number: number.parse().ok()? },
             _ => return None,
@@ -256,10 +257,6 @@ pub(crate) fn fact(uid: &str, key: &FactKey) -> String {
     format!("samples/{uid}/{}/{}", key.encode(), key.member().map_or(NO_MEMBER, MemberName::as_str))
 }
 
-pub(crate) fn alert(fingerprint: &str) -> String {
-    format!("alerts/{fingerprint}")
-}
-
 pub(crate) fn outbox(uid: &str, decision: u64) -> String {
     format!("outbox/{uid}/{decision:012}")
 }
@@ -308,7 +305,6 @@ mod tests {
             (fact("u", &metric_key(Some("m"))), Key::Fact { uid: "u", key: metric_key(Some("m")) }),
             (fact("u", &metric_key(None)), Key::Fact { uid: "u", key: metric_key(None) }),
             (retained("u", "m"), Key::Retained { uid: "u", member: "m" }),
-            (alert("7a"), Key::Alert { fingerprint: "7a" }),
             (outbox("u", 7), Key::Outbox),
             (decision("u", 7), Key::Decision { uid: "u", number: 7 }),
         ];

@@ -127,8 +127,6 @@ pub(crate) struct Metrics {
     pub config_reload_failures: Counter,
     /// Events dropped because the queue was full.
     pub events_dropped: Counter,
-    /// Alerts received from Alertmanagers that were not stored.
-    pub alerts_dropped: Counter,
     /// Agent reports written to the store.
     pub reports: Counter,
     /// Epoch changes because the store was new, restored or rewound.
@@ -188,7 +186,6 @@ impl Metrics {
             ca_secret_restores: Family::default(),
             config_reload_failures: Counter::default(),
             events_dropped: Counter::default(),
-            alerts_dropped: Counter::default(),
             reports: Counter::default(),
             recoveries: Counter::default(),
             rollouts_missing: Gauge::default(),
@@ -217,7 +214,6 @@ impl Metrics {
             ("hub_watch_failures", "Failed lists and watches of the hub", &metrics.hub_watch_failures),
             ("config_reload_failures", "Failed configuration reloads", &metrics.config_reload_failures),
             ("events_dropped", "Events dropped because the queue was full", &metrics.events_dropped),
-            ("alerts_dropped", "Alerts received from Alertmanagers that were not stored", &metrics.alerts_dropped),
             ("reports", "Agent reports written to the store", &metrics.reports),
             ("store_recoveries", "Epoch changes because the store was new, restored or rewound", &metrics.recoveries),
         ];

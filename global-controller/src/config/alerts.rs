@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use reqwest::Url;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::Problems;
 use super::server::{
-    BasicSection, Credentials, Headers, OAuth2Section, SecretSection, Server, ServerFields, TlsSection,
-    check_credentials, check_range,
+    BasicSection, Headers, OAuth2Section, SecretSection, Server, ServerFields, TlsSection, check_range,
 };
 
 /// Maximum number of receivers. Each has its own task, and a highly available Alertmanager counts as three.
@@ -19,14 +19,19 @@ const MAX_RECEIVERS: usize = 16;
 const MAX_LABELS: usize = 16;
 /// Maximum length of a label value, in bytes.
 const MAX_VALUE_BYTES: usize = 256;
+/// The default of `warmUpSeconds`. Prometheus resends an alert at its first evaluation after a minute, so with its default
+/// interval within two minutes.
+const DEFAULT_WARM_UP_SECONDS: u64 = 150;
 /// Labels that the controller sets on alerts.
 const RESERVED_LABELS: [&str; 7] = ["alertname", "rollout", "severity", "run", "revision", "step", "reason"];
 
-/// Alert receivers and delivery settings.
+/// The Alertmanagers and their settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlertsConfig {
-    /// The Alertmanagers. Each receives all alerts.
+    /// The Alertmanagers. Each receives all alerts, and alert gates read all of them.
     pub alertmanagers: Vec<ReceiverConfig>,
+    /// The `haGroup` of each Alertmanager that has one, by address. A gate needs only one replica of a group.
+    pub ha_groups: BTreeMap<String, String>,
     /// The external URL of the dashboard, linked from each alert.
     pub external_url: Option<String>,
     /// Labels added to every alert, such as the name of this hub.
@@ -34,9 +39,8 @@ pub struct AlertsConfig {
     /// The interval at which a firing alert is resent, 1s to 300s. An alert expires four intervals after it was last
     /// sent.
     pub resend: Duration,
-    /// The bearer token that an Alertmanager must present to post alerts to the controller. If `None`, the webhook is
-    /// disabled.
-    pub webhook: Option<Credentials>,
+    /// The time after the start of an Alertmanager in which it may still lack alerts, up to an hour.
+    pub warm_up: Duration,
 }
 
 /// The endpoint of a receiver of alerts or notifications.
@@ -50,8 +54,7 @@ pub struct ReceiverConfig {
 
 impl Default for AlertsConfig {
     fn default() -> Self {
-        let resend = Duration::from_secs(default_resend());
-        Self { alertmanagers: Vec::new(), external_url: None, labels: BTreeMap::new(), resend, webhook: None }
+        validate(Section::default(), &mut Problems::default())
     }
 }
 
@@ -63,28 +66,31 @@ pub(crate) struct Section {
     external_url: Option<String>,
     labels: BTreeMap<String, String>,
     resend_seconds: u64,
-    webhook: Option<WebhookSection>,
+    warm_up_seconds: u64,
+    /// A removed setting, which gets its own error.
+    webhook: Option<IgnoredAny>,
 }
 
 impl Default for Section {
     fn default() -> Self {
         let alertmanagers = Vec::new();
         let labels = BTreeMap::new();
-        Self { alertmanagers, external_url: None, labels, resend_seconds: default_resend(), webhook: None }
+        Self {
+            alertmanagers,
+            external_url: None,
+            labels,
+            resend_seconds: default_resend(),
+            warm_up_seconds: DEFAULT_WARM_UP_SECONDS,
+            webhook: None,
+        }
     }
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct WebhookSection {
-    bearer_token_file: Option<PathBuf>,
-    secret_ref: Option<SecretSection>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct ReceiverSection {
     address: String,
+    ha_group: Option<String>,
     tls: Option<TlsSection>,
     bearer_token_file: Option<PathBuf>,
     basic_auth: Option<BasicSection>,
@@ -107,7 +113,11 @@ pub(super) fn default_timeout() -> u64 {
 
 /// Validates the section and returns the resulting configuration.
 pub(super) fn validate(section: Section, problems: &mut Problems) -> AlertsConfig {
-    let Section { alertmanagers, external_url, labels, resend_seconds, webhook } = section;
+    let Section { alertmanagers, external_url, labels, resend_seconds, warm_up_seconds, webhook } = section;
+    problems.require(webhook.is_none(), "alerts.webhook", || {
+        "was removed, because alert gates now read Alertmanager's API; delete it, and list your Alertmanagers in alerts.alertmanagers".to_owned()
+    });
+    check_range(warm_up_seconds, 0, 3600, "alerts.warmUpSeconds", problems);
     check_range(resend_seconds, 1, 300, "alerts.resendSeconds", problems);
     check_labels(&labels, problems);
     if let Some(url) = &external_url {
@@ -116,21 +126,21 @@ pub(super) fn validate(section: Section, problems: &mut Problems) -> AlertsConfi
             "must be a URL such as https://rollouts.example.com".to_owned()
         });
     }
+    let groups: Vec<_> = alertmanagers.iter().map(|section| section.ha_group.clone()).collect();
+    let alertmanagers = check_receivers(alertmanagers, "alerts.alertmanagers", problems);
+    let addresses = alertmanagers.iter().map(|receiver| receiver.server.address.clone());
+    let ha_groups = addresses
+        .zip(groups)
+        .filter_map(|(address, group)| Some((address, group.filter(|name| !name.is_empty())?)))
+        .collect();
     AlertsConfig {
-        alertmanagers: check_receivers(alertmanagers, "alerts.alertmanagers", problems),
+        alertmanagers,
+        ha_groups,
         external_url,
         labels,
         resend: Duration::from_secs(resend_seconds),
-        webhook: webhook.map(|webhook| check_webhook(webhook, problems)),
+        warm_up: Duration::from_secs(warm_up_seconds),
     }
-}
-
-fn check_webhook(section: WebhookSection, problems: &mut Problems) -> Credentials {
-    let WebhookSection { bearer_token_file, secret_ref } = section;
-    let path = "alerts.webhook";
-    let credentials = check_credentials(bearer_token_file, None, secret_ref, path, problems);
-    problems.require(credentials != Credentials::None, path, || "must have bearerTokenFile or secretRef".to_owned());
-    credentials
 }
 
 fn check_receivers(sections: Vec<ReceiverSection>, path: &str, problems: &mut Problems) -> Vec<ReceiverConfig> {
@@ -150,8 +160,17 @@ fn check_receivers(sections: Vec<ReceiverSection>, path: &str, problems: &mut Pr
 }
 
 fn check_receiver(section: ReceiverSection, path: &str, problems: &mut Problems) -> ReceiverConfig {
-    let ReceiverSection { address, tls, bearer_token_file, basic_auth, secret_ref, oauth2, headers, timeout_seconds } =
-        section;
+    let ReceiverSection {
+        address,
+        tls,
+        bearer_token_file,
+        basic_auth,
+        secret_ref,
+        oauth2,
+        headers,
+        timeout_seconds,
+        ..
+    } = section;
     check_range(timeout_seconds, 1, 60, &format!("{path}.timeoutSeconds"), problems);
     let fields = ServerFields { address, tls, bearer_token_file, basic_auth, secret_ref, oauth2, headers };
     ReceiverConfig { server: fields.validate(path, problems), timeout: Duration::from_secs(timeout_seconds) }
@@ -178,6 +197,7 @@ fn check_labels(labels: &BTreeMap<String, String>, problems: &mut Problems) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Credentials;
 
     fn parse(text: &str) -> (AlertsConfig, String) {
         let mut problems = Problems::default();
@@ -193,9 +213,8 @@ mod tests {
         let [receiver] = config.alertmanagers.try_into().unwrap();
         assert_eq!((receiver.timeout, config.resend), (Duration::from_secs(10), Duration::from_secs(30)));
         assert_eq!(receiver.server.credentials, Credentials::BearerFile("/t".into()));
-        let (config, problems) = parse("{webhook: {secretRef: {name: s, key: k}}}");
-        let secret = Credentials::Secret { name: "s".into(), key: "k".into() };
-        assert_eq!((config.webhook, problems.as_str()), (Some(secret), ""));
+        let (config, _) = parse("{alertmanagers: [{address: 'http://a', haGroup: main}, {address: 'http://b'}]}");
+        assert_eq!(config.ha_groups, [(config.alertmanagers[0].server.address.clone(), "main".to_owned())].into());
     }
 
     #[test]
@@ -203,7 +222,8 @@ mod tests {
         let (_, problems) = parse(
             "resendSeconds: 301
 externalUrl: rollouts
-webhook: {}
+webhook: {bearerTokenFile: /t}
+warmUpSeconds: 3601
 labels: {severity: page, 'a-b': c, team: ''}
 alertmanagers:
 - {address: 'http://a', timeoutSeconds: 0, tls: {caFile: /ca}}
@@ -213,7 +233,8 @@ alertmanagers:
         for expected in [
             "alerts.resendSeconds: 301: must be 1 to 300",
             "alerts.externalUrl: must be a URL",
-            "alerts.webhook: must have bearerTokenFile or secretRef",
+            "alerts.webhook: was removed",
+            "alerts.warmUpSeconds: 3601: must be 0 to 3600",
             "alerts.labels: 'severity' is a reserved label",
             "alerts.labels: 'a-b' is not a valid label name",
             "alerts.labels: the value of 'team' must be 1 to 256 bytes long",

@@ -50,6 +50,7 @@ pub(super) fn validate(
     section: Section,
     source_configs: &[SourceConfig],
     web_sources: &BTreeMap<String, WebSourceConfig>,
+    has_alertmanager: bool,
     problems: &mut Problems,
 ) -> GateSettings {
     let Section { when_unconfigured, from, success_rate, allowed_prometheus_origins } = section;
@@ -94,6 +95,7 @@ pub(super) fn validate(
         query_languages,
         allowed_origins,
         web_sources: web_sources.iter().map(|(name, source)| (name.clone(), source.namespaces.clone())).collect(),
+        has_alertmanager,
         success_rate,
     }
 }
@@ -145,6 +147,7 @@ mod tests {
             section,
             &[SourceConfig::new("central", prometheus_query::Address::parse("prometheus:9090").unwrap())],
             &BTreeMap::new(),
+            false,
             &mut problems,
         );
         (settings, problems.0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))

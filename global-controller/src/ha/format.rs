@@ -7,23 +7,43 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use crds::RECORD_FORMAT;
-use store::{Store, TermFence, TxnOutcome};
+use store::{Op, Store, TermFence, TxnOutcome};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::cache::bus::Notification;
 use crate::cache::{Caches, SharedMirror, mirror};
 use crate::common::keys;
+use crate::common::records::migrations::OBSOLETE_PREFIXES;
 use crate::common::records::{format, put, unchanged};
 
 /// Retry interval after a failure to read or write the format.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of keys deleted per transaction. Stays below the store's limit of 100 operations.
+const DELETE_BATCH_SIZE: usize = 90;
 
 /// Returns once the store has the format of this release, which a leader requires before it starts its tasks.
 pub(crate) async fn raise_format(store: &Store, term_fence: TermFence) {
     while let Err(error) = try_raise_format(store, term_fence).await {
         tracing::warn!(error = format!("{error:#}"), "failed to set the store's format; decisions are blocked");
         tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    for prefix in OBSOLETE_PREFIXES {
+        if let Err(error) = delete_prefix(store, term_fence, prefix).await {
+            tracing::warn!(prefix, error = format!("{error:#}"), "failed to delete obsolete records");
+        }
+    }
+}
+
+async fn delete_prefix(store: &Store, term_fence: TermFence, prefix: &str) -> Result<()> {
+    loop {
+        let page = store.range(prefix, None, DELETE_BATCH_SIZE).await?;
+        if page.items.is_empty() {
+            return Ok(());
+        }
+        let operations = page.items.into_iter().map(|item| Op::Delete { key: item.key }).collect();
+        let outcome = store.txn(Some(term_fence), Vec::new(), operations).await?;
+        ensure!(matches!(outcome, TxnOutcome::Committed { .. }), "transaction not committed: {outcome:?}");
     }
 }
 
@@ -84,6 +104,17 @@ mod tests {
         let revision = replica.revision().await;
         raise_format(&replica.store, replica.fence).await;
         assert_eq!(replica.revision().await, revision);
+        replica.close().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn leader_deletes_the_alerts_of_earlier_formats() {
+        let replica = TestReplica::open().await;
+        for number in 0..=DELETE_BATCH_SIZE {
+            replica.put(&format!("alerts/{number:x}"), &"alert").await;
+        }
+        raise_format(&replica.store, replica.fence).await;
+        assert!(replica.store.range("alerts/", None, 1).await.unwrap().items.is_empty());
         replica.close().await;
     }
 

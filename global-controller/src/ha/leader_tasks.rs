@@ -115,6 +115,7 @@ fn spawn_leader_tasks(
         term.clone(),
     ));
     tasks.spawn(analysis::measure(context.measurer(), term_fence, term.clone()));
+    tasks.spawn(analysis::alerts::run(Arc::clone(caches), Arc::clone(&context.alertmanagers), term.clone()));
     tasks.spawn(status::run(
         Arc::clone(caches),
         store.clone(),

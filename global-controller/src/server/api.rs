@@ -1,10 +1,9 @@
 //! The dashboard listener: `/` and `/api/v1`, for users and their tools.
 //!
-//! [`Authenticator`] authenticates requests. The alert webhook uses its own token.
+//! [`Authenticator`] authenticates requests.
 //!
 //! The store holds the recent decisions of each rollout. Older decisions are archived in the store's journal.
 
-pub(crate) mod alerts;
 #[cfg(test)]
 mod api_test;
 mod changes;
@@ -42,7 +41,6 @@ use crate::delivery::manifests::PayloadCache;
 use crate::server::view::DashboardView;
 use crate::status::history::{older_decisions, recent_decisions};
 use pages::EventStreams;
-use server_client::Secrets;
 use user_limits::{UserLimits, limit_fetches, limit_user};
 
 /// Default and maximum number of decisions per response.
@@ -78,7 +76,6 @@ pub(crate) fn router(
     context: &Context,
     identity: &Arc<mtls::Identity>,
     view: Arc<DashboardView>,
-    secrets: Secrets,
     hub_config: kube::Config,
     access: DashboardAccess,
 ) -> Router {
@@ -90,7 +87,6 @@ pub(crate) fn router(
         anonymous: BodyLimiter::new(BodyLimits::ANONYMOUS, Arc::clone(rejections)),
     };
     let user_limits = UserLimits::new();
-    let webhook = alerts::route(context, secrets, rejections);
     let plan_route = plan::route(context);
     let state = RouteState {
         hub: Arc::clone(&caches.hub),
@@ -126,9 +122,7 @@ pub(crate) fn router(
         .layer(middleware::from_fn(buffer_body))
         .layer(middleware::from_fn_with_state(user_limits, limit_user))
         .layer(middleware::from_fn_with_state(body_limiters, select_limits))
-        .layer(middleware::from_fn_with_state(authenticator, login::authenticate))
-        // Added after the login layer, because Alertmanager has its own token.
-        .route("/api/v1/alerts", webhook);
+        .layer(middleware::from_fn_with_state(authenticator, login::authenticate));
     let routes = match access {
         DashboardAccess::Loopback => routes.layer(middleware::from_fn(guard::check_host)),
         DashboardAccess::Token => routes,

@@ -11,14 +11,12 @@ use store::Store;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 
-use super::api::alerts;
 use super::auth::metrics::{self, MetricsAuth};
 use super::guard;
 use crate::cache::{Caches, SharedHub, SharedMirror};
 use crate::common::metrics::Metrics;
 use crate::context::Context;
 use crate::reconciler::consistency;
-use server_client::Secrets;
 
 /// Maximum number of concurrent consistency checks. Each scans the whole store.
 const MAX_CONCURRENT_CHECKS: usize = 1;
@@ -43,14 +41,11 @@ struct ConsistencyChecker {
     main_runtime: Handle,
 }
 
-/// Returns the routes for the kubelet, Prometheus and Alertmanager.
+/// Returns the routes for the kubelet and Prometheus.
 ///
-/// `metrics_auth` authorizes access to metrics. If it is `None`, metrics are public. The alert webhook is also served
-/// here, so that Alertmanager needs no access to the dashboard listener.
-pub(crate) fn router(context: &Context, secrets: Secrets, metrics_auth: Option<Arc<MetricsAuth>>) -> Router {
+/// `metrics_auth` authorizes access to metrics. If it is `None`, metrics are public.
+pub(crate) fn router(context: &Context, metrics_auth: Option<Arc<MetricsAuth>>) -> Router {
     let Context { caches, store, metrics, clock_skewed, .. } = context;
-    let webhook = alerts::route(context, secrets, &metrics.rejections.operations)
-        .route_layer(middleware::from_fn_with_state(Arc::clone(&caches.mirror), guard::require_supported_format));
     let counter_state = (Arc::clone(metrics), "operations");
     let readiness = Readiness {
         store: store.clone(),
@@ -72,7 +67,6 @@ pub(crate) fn router(context: &Context, secrets: Secrets, metrics_auth: Option<A
         .route("/healthz", get(|| async { "ok" }))
         .route("/readyz", get(readyz).with_state(readiness))
         .merge(with_metrics_auth(protected_routes, metrics_auth))
-        .route("/api/v1/alerts", webhook)
         .layer(middleware::from_fn_with_state(counter_state, guard::count_rejections))
 }
 

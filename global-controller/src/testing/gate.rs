@@ -10,7 +10,8 @@ use crds::{
     WorkloadObservation,
 };
 use rollout_core::{
-    DueMeasurements, GateSettings, Inputs, RolloutState, TimeDelta, Timestamp, decide, measurements_due,
+    AlertReading, DueMeasurements, GateSettings, Inputs, RolloutState, TimeDelta, Timestamp, alert_queries, decide,
+    measurements_due,
 };
 use serde_json::{Value, json};
 
@@ -98,8 +99,11 @@ pub(crate) async fn replica_with_analysis(
     analysis["interval"] = json!(3_600);
     let (replica, members) = (TestReplica::mirrored().await, member_names(members));
     let sources: Vec<_> = source.iter().map(|source| source.config.clone()).collect();
-    let gates =
-        GateSettings { sources: sources.iter().map(|item| item.name.clone()).collect(), ..GateSettings::default() };
+    let gates = GateSettings {
+        sources: sources.iter().map(|item| item.name.clone()).collect(),
+        has_alertmanager: true,
+        ..GateSettings::default()
+    };
     replica.set_settings(Settings { gates: Arc::new(gates), sources, ..Settings::default() });
     let reachable = ReachabilityRecord {
         reachable: true,
@@ -148,6 +152,8 @@ fn run_until_pause(caches: &Caches) -> (RolloutState, Inputs) {
         inputs.reports =
             inputs.assignments.iter().map(|(name, item)| (name.clone(), successful_report(item).status)).collect();
         state = decision.state;
+        let no_alerts = AlertReading { at: inputs.now, alerts: Arc::default(), problem: None };
+        inputs.alerts = alert_queries(&state, &inputs).into_keys().map(|query| (query, no_alerts.clone())).collect();
         for request in measurements_due(&state, &inputs).requests.iter().filter(|request| request.is_preflight()) {
             let results = vec![crds::QueryResult::Values(vec![0.0]); request.queries.len()];
             let fact = rollout_core::record_results(request, &inputs.evidence, &results);

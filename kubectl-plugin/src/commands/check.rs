@@ -139,6 +139,7 @@ async fn check_workloads(
         // A rollout that cannot be planned says why in its own status.
         let Ok(plan) = controller::request_plan(&address.url, &request).await else { continue };
         let plan = plan_on_leader(connection, options, &request, &plan).await.unwrap_or(plan);
+        findings.extend(findings::judge_gate_sources(&plan));
         findings.extend(findings::judge_measurements(&plan));
     }
     if page.metadata.continue_.is_some_and(|token| !token.is_empty()) {

@@ -19,7 +19,7 @@ alerts:
   filesSecretName: ''
   labels: {}
   resendSeconds: 30
-  webhook: {}
+  warmUpSeconds: 150
 commonLabels: {}
 dashboard:
   exposed: false

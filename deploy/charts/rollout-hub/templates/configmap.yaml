@@ -122,9 +122,9 @@ data:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       resendSeconds: {{ .Values.alerts.resendSeconds }}
-      {{- with .Values.alerts.webhook }}
-      webhook:
-        {{- toYaml . | nindent 8 }}
+      warmUpSeconds: {{ .Values.alerts.warmUpSeconds }}
+      {{- if .Values.alerts.webhook }}
+      {{- fail "alerts.webhook was removed, because alert gates now read Alertmanager's API; set it to null, and list your Alertmanagers in alerts.alertmanagers" }}
       {{- end }}
     {{- with .Values.notifications.receivers }}
     notifications:

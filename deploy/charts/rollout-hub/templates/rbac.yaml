@@ -95,7 +95,7 @@ rules:
   verbs: [create]
 {{- end }}
 {{- $secrets := list }}
-{{- range concat .Values.prometheus.sources .Values.web.sources .Values.registries .Values.alerts.alertmanagers (list .Values.alerts.webhook) .Values.notifications.receivers }}
+{{- range concat .Values.prometheus.sources .Values.web.sources .Values.registries .Values.alerts.alertmanagers .Values.notifications.receivers }}
 {{- $references := list .secretRef .addressSecretRef .signingKeySecretRef (.oauth2 | default dict).clientSecretRef }}
 {{- range .headers }}
 {{- if kindIs "map" . }}{{ $references = append $references .secretRef }}{{ end }}

@@ -10,9 +10,9 @@ use crds::{
     RolloutAssignmentStatus, Scopes,
 };
 use rollout_core::{
-    ActionInfo, Claims, Command, Contender, Decider, DesiredState, Evidence, GateSettings, HubInfo, Inputs, MemberInfo,
-    MemberMap, Reachability, ReceivedAlerts, Recipient, Rollout, RolloutState, RunNumber, SpecHash, Summary, Timestamp,
-    dropped_targets, live_targets, reserved_by_older, summarize, targets,
+    ActionInfo, AlertReadings, Claims, Command, Contender, Decider, DesiredState, Evidence, GateSettings, HubInfo,
+    Inputs, MemberInfo, MemberMap, Reachability, Recipient, Rollout, RolloutState, RunNumber, SpecHash, Summary,
+    Timestamp, dropped_targets, live_targets, reserved_by_older, summarize, targets,
 };
 use serde_json::json;
 
@@ -257,7 +257,7 @@ impl Hub {
             claims: self.claims_for(rollout),
             actions: rollout.actions.clone(),
             evidence: Evidence::default(),
-            alerts: ReceivedAlerts::new(),
+            alerts: AlertReadings::new(),
             gates: Arc::new(GateSettings { when_unconfigured: GateMode::TimerOnly, ..GateSettings::default() }),
             batch_size: rollout_core::MIN_BATCH_SIZE,
             hub_fresh: true,

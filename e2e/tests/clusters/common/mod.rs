@@ -11,6 +11,7 @@ pub mod controllers;
 pub mod decision_log;
 pub mod deletion;
 pub mod docs;
+pub mod fake_alertmanager;
 pub mod gates;
 pub mod gitops;
 pub mod helm;

@@ -18,7 +18,7 @@ use e2e::progress::Progress;
 use serde_json::json;
 use tokio::runtime::Runtime;
 
-use super::{EAST, Fleet, MARS, WEST, invariants};
+use super::{EAST, Fleet, MARS, WEST, fake_alertmanager, invariants};
 #[allow(unused_imports)] // Not every test target that includes this module has a group.
 pub use group::Group;
 use reset::Baseline;
@@ -32,7 +32,8 @@ pub static TWO: SharedFleet = SharedFleet::new("two", |dir| {
         {"apiGroups": ["argoproj.io", "apps.kruise.io"], "resources": ["applications", "clonesets", "rollouts"]},
         {"apiGroups": ["apps"], "resources": ["deployments", "replicasets"]},
     ]);
-    Options { nodes: 3, ..Options::new(dir, 2, 1).named(&[EAST, WEST]).with_manifests("shop", rules) }
+    let options = Options::new(dir, 2, 1).named(&[EAST, WEST]).with_external_alertmanager(fake_alertmanager::url());
+    Options { nodes: 3, ..options.with_manifests("shop", rules) }
 });
 /// One member, where rollouts may apply the kinds of a typical chart in any namespace.
 pub static ONE: SharedFleet = SharedFleet::new("one", |dir| {
@@ -70,8 +71,12 @@ pub static HALF_AGENTLESS: SharedFleet = SharedFleet::new("half-agentless", |dir
     Options::new(dir, 2, 1).named(&[EAST, WEST]).with_agentless(&[EAST], 1).with_prometheus()
 });
 /// Three members, three controllers and Prometheus.
-pub static THREE_WITH_PROMETHEUS: SharedFleet =
-    SharedFleet::new("measured-three", |dir| Options::new(dir, 3, 3).named(&[EAST, WEST, MARS]).with_prometheus());
+pub static THREE_WITH_PROMETHEUS: SharedFleet = SharedFleet::new("measured-three", |dir| {
+    Options::new(dir, 3, 3)
+        .named(&[EAST, WEST, MARS])
+        .with_prometheus()
+        .with_external_alertmanager(fake_alertmanager::url())
+});
 
 /// Returns the `analysis.jobs` value of the fleets that run analysis Jobs.
 pub fn job_rules() -> serde_json::Value {

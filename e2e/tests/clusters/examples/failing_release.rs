@@ -10,8 +10,8 @@ use e2e::playground::{Options, Playground};
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
-use super::{read_files, send_watchdog};
-use crate::common::{apply, pods, shared, start_fleet, stop_fleet};
+use super::read_files;
+use crate::common::{apply, fake_alertmanager, pods, shared, start_fleet, stop_fleet};
 use crate::effective_gate::{App, FAILING, MEMBERS};
 
 /// The number of releases in progress at once, which two cores can measure in time.
@@ -133,7 +133,6 @@ async fn release(playground: &Playground, case: &Case) -> Option<String> {
     let app = App { playground, name: &case.name };
     app.create(&case.member_objects).await;
     app.wait_for_baseline().await;
-    send_watchdog(playground).await;
     for object in &case.hub_objects {
         apply(playground, &object.to_string()).await;
     }
@@ -159,6 +158,7 @@ async fn no_example_lets_a_failing_image_succeed() {
     let dir = TestDir::new("failing-examples").unwrap();
     let rules = json!([{"apiGroups": [""], "resources": ["configmaps"]}, {"apiGroups": ["apps"], "resources": ["deployments"]}]);
     let options = Options::new(dir.path(), 2, 1).with_prometheus().with_manifests("shop", rules);
+    let options = options.with_external_alertmanager(fake_alertmanager::url());
     let fleet =
         start_fleet(Options { analysis_jobs: shared::job_rules(), analysis_web: json!({"enabled": true}), ..options })
             .await;

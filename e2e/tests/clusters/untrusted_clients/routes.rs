@@ -126,8 +126,6 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
         // The user may view rollouts, but the API server rejects the action.
         post("/api/v1/actions", action, [401, 401, 403, 422]),
         post("/api/v1/login", json!({"token": "{token}"}), [400, 401, 403, 204]),
-        // Alertmanager uses a separate token.
-        post("/api/v1/alerts", json!({}), [401; 4]),
     ]);
     routes
 }
@@ -140,7 +138,6 @@ fn operations_routes() -> Vec<Route<4>> {
         get("/readyz", [200; 4]),
         get("/metrics", metrics_access),
         get("/debug/consistency", metrics_access),
-        post("/api/v1/alerts", json!({}), [401; 4]),
     ]
 }
 
@@ -314,10 +311,6 @@ pub async fn check_dashboard_and_operations_listeners(playground: &Playground) {
     let remote = client.get(format!("{url}/api/v1/sources")).header("host", "rollouts.example.com");
     let status = remote.bearer_auth(&tokens[3]).send().await.unwrap().status();
     assert_eq!(status, StatusCode::FORBIDDEN, "sources are only checked through a port-forward");
-    for url in [&url, &operations_url] {
-        let builder = client.post(format!("{url}/api/v1/alerts")).body(pending_body()).send().await.unwrap();
-        assert_eq!(builder.status(), StatusCode::UNAUTHORIZED, "the request is rejected before the body is read");
-    }
     flood::check_stalled_bodies_delay_no_request(&url, &tokens[3]).await;
     restart_with_login(playground, &id, false).await;
 }

@@ -2,6 +2,7 @@
 //!
 //! `assessment` sorts each stage's series and asks the `table` once. The other modules derive one answer each from that.
 
+pub(crate) mod alert_coverage;
 pub(crate) mod alerts;
 mod assessment;
 pub(crate) mod catch_up;

@@ -1,5 +1,6 @@
 //! What to ask, and when. A request names each of its queries, and its results are read by those names.
 
+pub(crate) mod alerts;
 pub(crate) mod assumed;
 mod cancel;
 pub(crate) mod data_checks;

@@ -19,6 +19,8 @@ pub enum SourceKind {
 pub enum MissingSource {
     /// The analysis templates cannot be resolved.
     Template(TemplateProblem),
+    /// The analysis has alerts, but no Alertmanager is configured.
+    Alertmanager,
     /// The source is not configured.
     Unknown {
         /// The list of sources.
@@ -53,10 +55,13 @@ pub enum MissingSource {
 /// A rollout without `analysis` needs no source, and `gates.whenUnconfigured` applies instead. Addresses are checked
 /// against the current configuration, not against the run's stored defaults.
 pub(crate) fn missing_source(rollout: &Rollout, settings: &GateSettings) -> Option<MissingSource> {
+    let has_alerts = rollout.pipeline.analyses().any(|(_, analysis)| analysis.alerts.is_some());
     missing_source_in(&rollout.pipeline, rollout.payload.as_ref().map(|payload| &payload.content), settings)
+        .or((has_alerts && !settings.has_alertmanager).then_some(MissingSource::Alertmanager))
 }
 
-/// Like [`missing_source`], for a run that has started.
+/// Like [`missing_source`], for a run that has started. Without an Alertmanager, its gate holds, but its metrics are
+/// still measured.
 pub(crate) fn missing_source_in_run(run: &Run, settings: &GateSettings) -> Option<MissingSource> {
     missing_source_in(&run.pipeline, Some(&run.payload), settings)
 }

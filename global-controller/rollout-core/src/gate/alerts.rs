@@ -1,36 +1,43 @@
-//! The rules of an alert gate, and the alerts received from Alertmanager that they apply to.
+//! The rules of an alert gate, and the readings of Alertmanager that they apply to (rule 27).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{MemberName, TimeDelta, Timestamp};
+use crate::common::{TimeDelta, Timestamp};
 
-/// Received alerts by fingerprint.
-pub type ReceivedAlerts = Map<ReceivedAlert>;
+/// How long a watchdog is remembered after its end. Until then, its member does not fall back to the fleet's watchdog.
+const WATCHDOG_MEMORY: TimeDelta = TimeDelta::from_hours(1);
 
-/// The key prefix of a [`ReceivedAlerts`] entry that records the loss of firing alerts. The entry has only the alerts'
-/// `namespace` label, if they had one. Its `starts_at` is the latest start of a lost alert.
-/// Fingerprints are hexadecimal, so a sender cannot use the prefix.
-pub const LOST_ALERTS_PREFIX: &str = "lost-";
+/// The queries of a rollout, each with the namespaces whose alerts can concern it. `None` stands for all.
+pub type AlertQueries = BTreeMap<AlertQuery, Option<BTreeSet<String>>>;
+/// The latest reading for each query of a rollout.
+pub type AlertReadings = BTreeMap<AlertQuery, AlertReading>;
 
-/// An alert as last received from Alertmanager.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ReceivedAlert {
+/// What a gate asks Alertmanager. The result may include other alerts.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AlertQuery {
+    /// The alerts that have these labels.
+    Matching(BTreeMap<String, String>),
+    /// The alerts with this `alertname`.
+    Watchdog(String),
+}
+
+/// An alert that Alertmanager has listed. It may be silenced or inhibited.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FiringAlert {
     /// The identifying labels.
     pub labels: BTreeMap<String, String>,
     /// The time at which the alert started firing.
     pub starts_at: Timestamp,
-    /// The time at which the alert was resolved, or `None` while it fires.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ended_at: Option<Timestamp>,
-    /// The time at which the alert was last received.
-    pub received_at: Timestamp,
+    /// The time at which Alertmanager last received the alert.
+    pub updated_at: Timestamp,
+    /// The time at which the alert expires, unless Alertmanager receives it again.
+    pub ends_at: Timestamp,
 }
 
-impl ReceivedAlert {
+impl FiringAlert {
     /// The label that contains the namespace that an alert is about.
     pub const NAMESPACE: &str = "namespace";
 
@@ -38,14 +45,89 @@ impl ReceivedAlert {
         self.labels.get("alertname").map_or("", String::as_str)
     }
 
-    pub(crate) fn is_firing(&self) -> bool {
-        self.ended_at.is_none()
-    }
-
     /// Returns the namespace that the alert is about, if any.
     pub fn namespace(&self) -> Option<&str> {
         self.labels.get(Self::NAMESPACE).map(String::as_str)
     }
+}
+
+/// What one Alertmanager has answered to a query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AlertmanagerAnswer {
+    /// The Alertmanager's address.
+    pub address: String,
+    /// The name that it shares with the replicas that receive the same alerts.
+    pub ha_group: Option<String>,
+    /// The listed alerts.
+    pub alerts: Vec<FiringAlert>,
+    /// Why the list may lack alerts that fire.
+    pub problem: Option<AlertmanagerProblem>,
+}
+
+/// Why the answer of an Alertmanager may lack alerts that fire.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AlertmanagerProblem {
+    /// A request has failed, for this reason.
+    Failed(String),
+    /// The response is over the size limit.
+    TooLarge {
+        /// The limit.
+        mebibytes: usize,
+    },
+    /// The Alertmanager has just started. It keeps alerts only in memory, so it lacks them until Prometheus resends.
+    WarmingUp {
+        /// The time from which its answers count.
+        until: Timestamp,
+    },
+}
+
+/// The answers of all Alertmanagers to a query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AlertReading {
+    /// The time at which the read began.
+    pub at: Timestamp,
+    /// The alerts, ordered by their labels. A watchdog may have ended.
+    pub alerts: Arc<Vec<FiringAlert>>,
+    /// The address and the problem of an Alertmanager that no replica stands in for.
+    pub problem: Option<(String, AlertmanagerProblem)>,
+}
+
+impl AlertReading {
+    /// Returns the union of the answers to a read that began `at` a time. `previous` is the reading before it.
+    pub fn merge(query: &AlertQuery, at: Timestamp, answers: Vec<AlertmanagerAnswer>, previous: Option<&Self>) -> Self {
+        let problem = find_uncovered_problem(&answers);
+        let mut union: BTreeMap<BTreeMap<String, String>, FiringAlert> = BTreeMap::new();
+        for alert in answers.into_iter().flat_map(|answer| answer.alerts) {
+            let known = union.entry(alert.labels.clone()).or_insert_with(|| alert.clone());
+            // A start in the future would fail updates that have not begun.
+            known.starts_at = known.starts_at.min(alert.starts_at).min(alert.updated_at);
+            known.updated_at = known.updated_at.max(alert.updated_at);
+            known.ends_at = known.ends_at.max(alert.ends_at);
+        }
+        for old in previous.iter().flat_map(|previous| previous.alerts.iter()) {
+            if let Some(listed) = union.get_mut(&old.labels) {
+                // If an alert has fired since noon and Alertmanager restarts at one o'clock, the first Prometheus replica
+                // to resend it may claim a later start. The alert is still older than an update at half past twelve.
+                listed.starts_at = listed.starts_at.min(old.starts_at);
+            } else if problem.is_some() && old.ends_at > at {
+                // Only a complete reading shows that an alert has ended early.
+                union.insert(old.labels.clone(), old.clone());
+            } else if matches!(query, AlertQuery::Watchdog(_)) && at - WATCHDOG_MEMORY < old.ends_at {
+                union.insert(old.labels.clone(), FiringAlert { ends_at: old.ends_at.min(at), ..old.clone() });
+            }
+        }
+        Self { at, alerts: Arc::new(union.into_values().collect()), problem }
+    }
+}
+
+/// Returns the first problem of an Alertmanager whose group has no complete answer. Prometheus sends each alert to all
+/// replicas of a group, whereas separate Alertmanagers may have different alerts.
+fn find_uncovered_problem(answers: &[AlertmanagerAnswer]) -> Option<(String, AlertmanagerProblem)> {
+    let is_covered = |group: &String| {
+        answers.iter().any(|replica| replica.ha_group.as_ref() == Some(group) && replica.problem.is_none())
+    };
+    let mut uncovered = answers.iter().filter(|answer| !answer.ha_group.as_ref().is_some_and(is_covered));
+    uncovered.find_map(|answer| Some((answer.address.clone(), answer.problem.clone()?)))
 }
 
 /// Selects the alerts that fail a gate.
@@ -70,45 +152,27 @@ pub struct AlertRule {
 pub struct WatchdogRule {
     /// The watchdog's `alertname` label.
     pub alertname: String,
-    /// The seconds without a notification after which the watchdog counts as missing.
+    /// The seconds after which the watchdog counts as missing, unless Alertmanager has received it again.
     pub timeout_seconds: u32,
 }
 
-/// A watchdog that is overdue for some members, so that their alerts could be missed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct MissingWatchdog {
-    pub rule: WatchdogRule,
-    pub members: Vec<MemberName>,
-}
-
 impl WatchdogRule {
-    pub(crate) fn expires_at(&self, alert: &ReceivedAlert) -> Timestamp {
-        alert.received_at + TimeDelta::from_secs(self.timeout_seconds.into())
+    pub(crate) fn query(&self) -> AlertQuery {
+        AlertQuery::Watchdog(self.alertname.clone())
+    }
+
+    pub(crate) fn expires_at(&self, alert: &FiringAlert) -> Timestamp {
+        alert.ends_at.min(alert.updated_at + TimeDelta::from_secs(self.timeout_seconds.into()))
     }
 }
 
 impl AlertRule {
-    /// Checks the watchdog of each member. A member without its own uses the one that has no member label.
-    pub(crate) fn missing_watchdog<'m>(
-        &self,
-        members: impl Iterator<Item = &'m MemberName>,
-        alerts: &ReceivedAlerts,
-        now: Timestamp,
-    ) -> Option<MissingWatchdog> {
-        let watchdog = self.watchdog.as_ref()?;
-        let watchdogs_for = |member: Option<&MemberName>| -> Vec<&ReceivedAlert> {
-            let is_for_member = |alert: &&ReceivedAlert| {
-                alert.labels.get(&self.cluster_label).map(String::as_str) == member.map(MemberName::as_str)
-            };
-            alerts.values().filter(|alert| alert.name() == watchdog.alertname).filter(is_for_member).collect()
-        };
-        let fleet_watchdogs = watchdogs_for(None);
-        let is_overdue = |member: &&MemberName| {
-            let member_watchdogs = watchdogs_for(Some(member));
-            let watchdogs = if member_watchdogs.is_empty() { &fleet_watchdogs } else { &member_watchdogs };
-            !watchdogs.iter().any(|alert| alert.is_firing() && watchdog.expires_at(alert) > now)
-        };
-        let members: Vec<MemberName> = members.filter(is_overdue).cloned().collect();
-        (!members.is_empty()).then(|| MissingWatchdog { rule: watchdog.clone(), members })
+    pub(crate) fn query(&self) -> AlertQuery {
+        AlertQuery::Matching(self.labels.clone())
+    }
+
+    /// Returns the query for the matching alerts, and that for the watchdog.
+    pub(crate) fn queries(&self) -> impl Iterator<Item = AlertQuery> {
+        [self.query()].into_iter().chain(self.watchdog.as_ref().map(WatchdogRule::query))
     }
 }

@@ -30,6 +30,8 @@ pub struct GateSettings {
     pub allowed_origins: Vec<Origin>,
     /// The configured web sources by name, each with the namespaces for which it may be used. Empty allows all.
     pub web_sources: BTreeMap<String, BTreeSet<String>>,
+    /// Whether an Alertmanager is configured, which an alert gate needs.
+    pub has_alertmanager: bool,
     /// The default gate for rollouts that do not define one.
     pub success_rate: DefaultRate,
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crds::{ClusterScopeRolloutStatus, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 
 use crate::common::{MemberMap, MemberName, Timestamp};
-use crate::gate::{Evidence, GateSettings, ReceivedAlerts};
+use crate::gate::{AlertQuery, AlertReadings, Evidence, FiringAlert, GateSettings};
 use crate::model::{
     ActionInfo, Claims, HubInfo, MemberInfo, MemberPhase, MemberRecord, Policy, Problem, Reachability, Rollout, Run,
     Stage, Target,
@@ -36,8 +36,9 @@ pub struct Inputs {
     pub actions: Vec<ActionInfo>,
     /// What the rollout's gates have measured.
     pub evidence: Evidence,
-    /// The alerts received from Alertmanager, by fingerprint.
-    pub alerts: ReceivedAlerts,
+    /// What the leader has read from Alertmanager for the rollout's alert gates. It is not stored, and the driver
+    /// replaces it every few seconds.
+    pub alerts: AlertReadings,
     /// The gate settings.
     pub gates: Arc<GateSettings>,
     /// The maximum number of members that change in one decision, at least 1. Each needs up to three operations in the
@@ -122,6 +123,11 @@ impl Inputs {
     /// Returns a copy whose time is at least `time`, so that time never goes backward between decisions.
     pub(crate) fn not_before(&self, time: Timestamp) -> Self {
         Self { now: self.now.max(time), ..self.clone() }
+    }
+
+    /// Returns the alerts in the latest reading of a query.
+    pub(crate) fn alerts_of(&self, query: &AlertQuery) -> &[FiringAlert] {
+        self.alerts.get(query).map_or(&[], |reading| &reading.alerts)
     }
 
     /// Returns the reachability of a member's agent. A member without a `MemberCluster` is unreachable. A connected

@@ -431,7 +431,7 @@ impl RolloutState {
         rollout.pipeline.strategy_name().is_some() && (rollout.pipeline.has_approvals() || in_run)
     }
 
-    /// Returns whether received alerts can affect decisions.
+    /// Returns whether the alerts in Alertmanager can affect decisions.
     pub fn watches_alerts(&self) -> bool {
         let mut analyses = self.measured_runs().flat_map(|run| run.pipeline.analyses());
         analyses.any(|(_, analysis)| analysis.alerts.is_some())

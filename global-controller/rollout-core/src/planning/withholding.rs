@@ -9,7 +9,7 @@ use persistent_map::Map;
 
 use super::policy::{has_applied, policy_block};
 use crate::common::{MemberName, Timestamp};
-use crate::gate::{Evidence, ReceivedAlerts};
+use crate::gate::{AlertReadings, Evidence};
 use crate::model::{
     Claims, DesiredState, HubInfo, Inputs, MemberInfo, MemberPhase, MemberRecord, Outage, Policies, RolloutState, Run,
     UpdateStatus,
@@ -62,7 +62,7 @@ impl Delivery<'_> {
             claims: Claims::default(),
             actions: Vec::new(),
             evidence: Evidence::default(),
-            alerts: ReceivedAlerts::new(),
+            alerts: AlertReadings::new(),
             gates: Arc::default(),
             batch_size: 1,
             hub_fresh: true,

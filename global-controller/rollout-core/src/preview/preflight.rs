@@ -5,17 +5,19 @@ use std::sync::Arc;
 
 use crds::{PlanResponse, RequestMetrics};
 
-use crate::analysis::assess::preflight::PreflightFinding;
+use crate::analysis::assess::preflight::{PreflightFinding, find_awaited_alerts};
 use crate::analysis::describe::plan::{PlannedStage, describe_running_version, has_unchecked_member};
+use crate::analysis::describe::preflight::describe_alert_block;
 use crate::analysis::describe::warnings::gate_warnings;
+use crate::analysis::probe::alerts::list_alert_queries;
 use crate::analysis::probe::assumed::has_uncommon_instrumentation;
 use crate::analysis::probe::preflight::Preflight;
 use crate::analysis::probe::request::MeasurementRequest;
 use crate::analysis::probe::running_version::RunningVersion;
 use crate::analysis::sources::missing_source;
-use crate::common::{Diagnosis, MemberName, RolloutName, format};
+use crate::common::{Diagnosis, MemberName, RolloutName, Timestamp, format};
 use crate::decide::build_run::build_run;
-use crate::gate::{Evidence, Query, QueryTarget};
+use crate::gate::{AlertQueries, AlertReadings, Evidence, Query, QueryTarget};
 use crate::model::{Inputs, Rollout, RolloutState, Run};
 use crate::planning::next_run::NextRun;
 use crate::waiting::WaitingOn;
@@ -85,6 +87,19 @@ impl PlanPreflight {
         self.stages.iter().flat_map(|stage| stage.with_evidence(evidence).requests()).collect()
     }
 
+    /// Returns what to ask Alertmanager.
+    pub fn alert_queries(&self) -> AlertQueries {
+        let first = self.stages.first();
+        first.map(|stage| list_alert_queries([&stage.run].into_iter(), &stage.inputs)).unwrap_or_default()
+    }
+
+    /// Sets the readings for [`Self::alert_queries`]. Without them, the plan says nothing about Alertmanager.
+    pub fn set_alerts(&mut self, readings: &AlertReadings) {
+        for stage in &mut self.stages {
+            stage.inputs.alerts.clone_from(readings);
+        }
+    }
+
     /// Adds the findings to the plan. `evidence` has the results of [`Self::requests`], if those ran.
     pub fn report(&self, evidence: &Evidence, plan: &mut PlanResponse) {
         if let Some(stage) = self.stages.first()
@@ -135,6 +150,15 @@ impl StagePreflight {
         requests
     }
 
+    /// Returns the first member whose alerts would be missed, and the cause.
+    fn describe_alert_gap(&self) -> Option<(&MemberName, Diagnosis)> {
+        let coverage = find_awaited_alerts(&self.run, &self.inputs)?;
+        self.members.iter().find_map(|member| {
+            let gap = coverage.find_gap(&[member], Timestamp::MIN).filter(|gap| gap.verdict().is_some())?;
+            Some((member, describe_alert_block(&gap)))
+        })
+    }
+
     fn running_version(&self) -> RunningVersion<'_> {
         let members = self.members.get(..self.queried).unwrap_or(&self.members);
         RunningVersion { run: &self.run, members, inputs: &self.inputs }
@@ -146,6 +170,7 @@ impl StagePreflight {
             (PreflightFinding::PlaceholderUnresolved, self.describe_unresolved()),
             (PreflightFinding::QueryRejected, stage.describe_finding(PreflightFinding::QueryRejected)),
             (PreflightFinding::SourceUnreachable, stage.describe_finding(PreflightFinding::SourceUnreachable)),
+            (PreflightFinding::SourceUnreachable, self.describe_alert_gap()),
         ];
         for (finding, found) in findings {
             let Some((first, diagnosis)) = found else { continue };

@@ -426,6 +426,9 @@ fn format_missing_source(source: &MissingSource) -> String {
     };
     let ((title, field), name, configured) = match source {
         MissingSource::Unknown { kind, name, configured } => (names_of(*kind), name, configured),
+        MissingSource::Alertmanager => {
+            return "No Alertmanager is configured, but spec.analysis.alerts needs one.".to_owned();
+        }
         MissingSource::Template(problem) => return format_template_problem(problem),
         MissingSource::NotAllowed { address, allowed } => return format_address_not_allowed(address, allowed),
         MissingSource::NotForNamespace { kind, name, namespace, allowed } => {

@@ -46,6 +46,7 @@ fn sources() -> Vec<MissingSource> {
     let field = || "spec.analysis".to_owned();
     vec![
         MissingSource::Unknown { kind: SourceKind::Prometheus, name: "thanos".into(), configured: list() },
+        MissingSource::Alertmanager,
         MissingSource::NotForNamespace {
             kind: SourceKind::Web,
             name: "datadog".into(),
@@ -208,7 +209,7 @@ examples! {
     Soak { until: NOW, members: 200 };
     CatchUpAnalysis { members: names(), text: EVIDENCE.into(), until: None, verdict: Some(verdict) } for verdict in VERDICTS;
     SourceMissing { source } for source in sources();
-    Gate { verdict: Some(verdict), text: EVIDENCE.into(), is_hold: true } for verdict in VERDICTS;
+    Gate { remedy: None, verdict: Some(verdict), text: EVIDENCE.into(), is_hold: true } for verdict in VERDICTS;
     GateHold { hold, text: EVIDENCE.into(), has_failures: hold == HOLDS[0], lacks_requests: false, member: None } for hold in HOLDS;
     Preflight { finding, diagnosis: diagnosis(finding) } for finding in FINDINGS;
     CheckInconclusive { text: EVIDENCE.into() };

@@ -6,6 +6,7 @@ use crds::{ActionKind, NextStep, ReportOutcome, Revision, Verdict};
 use super::{Impact, WaitingOn};
 use crate::analysis::assess::hold::GateHold;
 use crate::analysis::assess::preflight::PreflightFinding;
+use crate::analysis::describe::alerts::ADD_ALERTMANAGER;
 use crate::analysis::describe::delays::Delay;
 use crate::analysis::describe::hold::{HoldText, WayOut, explain_hold};
 use crate::analysis::sources::{MissingSource, SourceKind};
@@ -252,6 +253,7 @@ impl Steps<'_> {
             }
             WaitingOn::ClusterMismatch { text, .. } => self.advise(text),
             WaitingOn::AgentTooOld { .. } => self.advise("Upgrade the agent to continue the run"),
+            WaitingOn::Gate { remedy: Some(remedy), .. } => self.advise(&remedy.description),
             WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => self.run_action("If the revision is not the cause", Retry),
             WaitingOn::Gate { verdict: Some(Verdict::Inconclusive), .. } => self.advise("If this persists, check the metric and its source"),
             WaitingOn::Gate { verdict: Some(Verdict::NoData), .. } => self
@@ -375,6 +377,7 @@ fn fix_source(source: &MissingSource) -> String {
             let section = if matches!(kind, SourceKind::Web) { "web" } else { "prometheus" };
             format!("{verb} it to {section}.sources in the controller configuration")
         }
+        MissingSource::Alertmanager => ADD_ALERTMANAGER.to_owned(),
         MissingSource::NotForNamespace { .. } => {
             "Use another source, or extend the source's namespaces in the controller configuration".to_owned()
         }

@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError};
 
 use crds::{Fence, GateMode, Intent, RolloutAssignment, RolloutAssignmentSpec};
 use rollout_core::{
-    Command, Decision, DesiredState, Evidence, GateSettings, HubInfo, Inputs, MemberInfo, Reachability, ReceivedAlerts,
+    AlertReadings, Command, Decision, DesiredState, Evidence, GateSettings, HubInfo, Inputs, MemberInfo, Reachability,
     RolloutState, RunNumber, TimeDelta, Timestamp, decide, lint_decision,
 };
 
@@ -47,7 +47,7 @@ pub fn inputs(fleet: &Fleet, state: &State, now: Timestamp) -> Inputs {
         claims: state.committed.claims.clone(),
         actions: action_info(fleet, state).into_iter().collect(),
         evidence: Evidence::default(),
-        alerts: ReceivedAlerts::new(),
+        alerts: AlertReadings::new(),
         gates: Arc::new(GateSettings { when_unconfigured: GateMode::TimerOnly, ..GateSettings::default() }),
         hub_fresh: true,
         leading_since: state.leader.judging_since,

@@ -1,27 +1,13 @@
 //! Alerts that fail a gate, and the watchdog alert that distinguishes missing alerts from health.
 
-use std::collections::BTreeMap;
-
 use crds::{ActionKind, GateMode, Phase, Verdict};
-use rollout_core::{LOST_ALERTS_PREFIX, MemberPhase, ReceivedAlert};
+use rollout_core::{
+    AlertQuery, AlertReading, AlertReadings, AlertmanagerAnswer, AlertmanagerProblem, FiringAlert, MemberPhase,
+    Timestamp, alert_queries, awaits_alert_read,
+};
 
 use crate::simulation::metrics::{canaries, configured, unconfigured};
 use crate::simulation::{Simulation, secs};
-
-impl Simulation {
-    /// Receives an alert that started firing `seconds_ago`.
-    pub fn fire_alert(&mut self, fingerprint: &str, labels: &[(&str, &str)], seconds_ago: i64) {
-        let labels: BTreeMap<_, _> = labels.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect();
-        let starts_at = self.now - secs(seconds_ago);
-        let alert = ReceivedAlert { labels, starts_at, ended_at: None, received_at: self.now };
-        self.received_alerts.insert(fingerprint.to_owned(), alert);
-    }
-
-    fn resolve_alert(&mut self, fingerprint: &str) {
-        let now = self.now;
-        self.received_alerts.get_mut(fingerprint).unwrap().ended_at = Some(now);
-    }
-}
 
 const CRITICAL: (&str, &str) = ("severity", "critical");
 
@@ -118,19 +104,184 @@ fn rule_32_manual_mode_holds_while_the_alert_fires() {
 }
 
 #[test]
-fn rule_27_lost_alert_holds_only_a_run_that_it_could_have_failed() {
+fn rule_27_pause_ends_only_with_a_read_that_began_after_it() {
+    for (is_firing, reason) in [(false, "Soak"), (true, "Quarantined")] {
+        let mut sim = fixture("{match: {severity: critical}}");
+        sim.run_for(59);
+        sim.stall_alert_reads();
+        assert!(!awaits_alert_read(&sim.state, &sim.inputs()));
+        if is_firing {
+            sim.fire_alert("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "m1")], 0);
+        }
+        sim.run_for(5);
+        sim.assert_fleet("Measurement", "v2 v2 v1 v1");
+        assert!(awaits_alert_read(&sim.state, &sim.inputs()));
+        sim.alertmanager.stalled = None;
+        sim.settle();
+        assert_eq!(sim.reason(), reason);
+    }
+}
+
+#[test]
+fn rule_27_new_leader_reads_before_an_approved_step_ends() {
+    let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50, pause: 60, approval: Required}]");
+    sim.set_analysis("{alerts: {match: {severity: critical}}}");
+    sim.run_for(60);
+    sim.alertmanager.stalled = Some(AlertReadings::new());
+    sim.submit_action(ActionKind::Approve);
+    sim.settle();
+    sim.assert_fleet("Measurement", "v2 v1");
+    assert!(awaits_alert_read(&sim.state, &sim.inputs()));
+    sim.alertmanager.stalled = None;
+    sim.settle();
+    sim.assert_fleet("Soak", "v2 v2");
+}
+
+fn list_problems() -> [(AlertmanagerProblem, &'static str); 3] {
+    [
+        (AlertmanagerProblem::Failed("HTTP 403".to_owned()), "correct alerts.alertmanagers"),
+        (AlertmanagerProblem::TooLarge { mebibytes: 16 }, "narrow match"),
+        (AlertmanagerProblem::WarmingUp { until: Timestamp::from_secs(2_000_000_000) }, "alerts.warmUpSeconds"),
+    ]
+}
+
+#[test]
+fn rule_27_alertmanager_that_may_lack_alerts_holds_the_first_update_and_the_pause() {
+    for (problem, remedy) in list_problems() {
+        let assert_held = |sim: &Simulation, reason, fleet| {
+            sim.assert_fleet(reason, fleet);
+            let waiting = sim.status.waiting_on.as_ref().unwrap();
+            assert_eq!(sim.phase(), Phase::Holding);
+            assert!(waiting.message.contains("http://alertmanager:9093"), "{waiting:?}");
+            assert!(waiting.next_steps.iter().any(|step| step.description.contains(remedy)), "{waiting:?}");
+        };
+        let mut sim = fixture("{match: {severity: critical}}");
+        sim.alertmanager.problem = Some(problem.clone());
+        sim.run_for(10);
+        assert_held(&sim, "SourceUnreachable", "v1 v1 v1 v1");
+        sim.alertmanager.problem = None;
+        sim.run_for(10);
+        sim.alertmanager.problem = Some(problem);
+        sim.run_for(10);
+        let warnings = sim.summary().status.gate.unwrap().warnings;
+        assert!(warnings.iter().any(|warning| warning.contains(remedy)), "{warnings:?}");
+        sim.run_for(600);
+        assert_held(&sim, "GateNoData", "v2 v2 v1 v1");
+        sim.alertmanager.problem = None;
+        sim.settle();
+        sim.run_through_soak();
+        assert_eq!(sim.reason(), "done");
+    }
+}
+
+#[test]
+fn rule_29_alert_in_an_incomplete_reading_fails_the_gate() {
     let mut sim = fixture("{match: {severity: critical}}");
     sim.run_for(10);
-    sim.fire_alert(LOST_ALERTS_PREFIX, &[], 5);
-    sim.run_for(60);
-    assert_eq!(sim.reason(), "GateNoData");
-    for action in [ActionKind::Abort, ActionKind::Retry] {
-        sim.submit_action(action);
-        sim.settle();
-    }
-    sim.run_for(70);
+    sim.alertmanager.problem = Some(AlertmanagerProblem::WarmingUp { until: sim.now + secs(150) });
+    sim.fire_alert("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "m1")], 0);
+    sim.settle();
+    assert_eq!(sim.phase(), Phase::RolledBack);
+}
+
+#[test]
+fn rule_27_alert_gate_needs_a_configured_alertmanager() {
+    let mut sim = fixture("{match: {severity: critical}}");
+    sim.gates.has_alertmanager = false;
+    sim.settle();
+    sim.assert_fleet("SourceMissing", "v1 v1 v1 v1");
+    let waiting = sim.status.waiting_on.clone().unwrap();
+    assert!(waiting.next_steps[0].description.contains("alerts.alertmanagers"), "{waiting:?}");
+    sim.gates.has_alertmanager = true;
+    sim.run_for(10);
+    sim.gates.has_alertmanager = false;
+    sim.run_for(600);
+    sim.assert_fleet("GateNoData", "v2 v2 v1 v1");
+}
+
+#[test]
+fn rule_27_only_a_run_in_progress_has_queries_and_they_name_its_namespaces() {
+    let list_namespaces = |sim: &Simulation| -> Vec<Option<Vec<String>>> {
+        alert_queries(&sim.state, &sim.inputs()).into_values().map(|names| names.map(Vec::from_iter)).collect()
+    };
+    let mut sim = fixture("{match: {severity: critical}, namespaces: [db]}");
+    assert_eq!(list_namespaces(&sim), []);
+    sim.agents.get_mut("m1").unwrap().target_namespaces = vec!["through-flux".to_owned()];
+    sim.run_for(10);
+    assert_eq!(list_namespaces(&sim), [Some(["db", "shop", "through-flux"].map(str::to_owned).to_vec())]);
+    sim.run_for(50);
     sim.run_through_soak();
-    assert_eq!(sim.reason(), "done", "the alert is older than the new run");
+    assert_eq!((sim.phase(), list_namespaces(&sim)), (Phase::Succeeded, Vec::new()));
+
+    let mut sim = fixture("{match: {severity: critical}, namespaces: ['*'], watchdog: {}}");
+    sim.settle();
+    assert_eq!(list_namespaces(&sim), [None, None]);
+}
+
+/// Returns an alert that was last received at 100s, and expires at 340s.
+fn alert_since(seconds: i64) -> FiringAlert {
+    let [starts_at, updated_at, ends_at] = [seconds, 100, 340].map(Timestamp::from_secs);
+    FiringAlert { labels: [("alertname".to_owned(), "Errors".to_owned())].into(), starts_at, updated_at, ends_at }
+}
+
+/// Returns the answer of an Alertmanager, which is unreachable if it has no list of alerts.
+fn answer(address: &str, ha_group: Option<&str>, alerts: Option<Vec<FiringAlert>>) -> AlertmanagerAnswer {
+    let problem = alerts.is_none().then(|| AlertmanagerProblem::Failed("refused".to_owned()));
+    let ha_group = ha_group.map(str::to_owned);
+    AlertmanagerAnswer { address: address.to_owned(), ha_group, alerts: alerts.unwrap_or_default(), problem }
+}
+
+fn merge(seconds: i64, answers: Vec<AlertmanagerAnswer>, previous: Option<&AlertReading>) -> AlertReading {
+    AlertReading::merge(&AlertQuery::Matching([].into()), Timestamp::from_secs(seconds), answers, previous)
+}
+
+#[test]
+fn rule_27_only_a_replica_of_the_same_group_stands_in_for_an_alertmanager() {
+    for (own, other, is_complete) in [
+        (Some("eu"), Some("eu"), true),
+        (Some("eu"), Some("us"), false),
+        (None, Some("eu"), false),
+        (None, None, false),
+    ] {
+        let reading = merge(100, vec![answer("a", own, None), answer("b", other, Some(vec![alert_since(50)]))], None);
+        assert_eq!(reading.problem.map(|(address, _)| address), (!is_complete).then(|| "a".to_owned()));
+        assert_eq!(*reading.alerts, [alert_since(50)]);
+    }
+    assert!(merge(100, vec![answer("a", Some("eu"), None), answer("b", Some("eu"), None)], None).problem.is_some());
+}
+
+#[test]
+fn rule_29_alert_keeps_its_earliest_start_while_it_fires() {
+    let listing = |address, seconds| answer(address, None, Some(vec![alert_since(seconds)]));
+    let first = merge(100, vec![listing("a", 60), listing("b", 50)], None);
+    assert_eq!(*first.alerts, [alert_since(50)]);
+    assert_eq!(*merge(102, vec![listing("a", 40)], Some(&first)).alerts, [alert_since(40)]);
+    let outage = merge(102, vec![answer("a", None, None)], Some(&first));
+    assert_eq!(*merge(104, vec![listing("a", 90)], Some(&outage)).alerts, [alert_since(50)]);
+    assert_eq!(*merge(340, vec![answer("a", None, None)], Some(&outage)).alerts, [], "the alert has expired");
+
+    let resolved = merge(102, vec![answer("a", None, Some(Vec::new()))], Some(&first));
+    assert_eq!(*merge(104, vec![listing("a", 90)], Some(&resolved)).alerts, [alert_since(90)]);
+    assert_eq!(*merge(100, vec![listing("a", 9_999)], None).alerts, [alert_since(100)], "a start in the future");
+}
+
+#[test]
+fn rule_27_member_whose_watchdog_has_ended_does_not_fall_back_to_that_of_the_fleet() {
+    let mut sim = fixture("{match: {severity: critical}, watchdog: {silentSeconds: 600}}");
+    sim.fire_alert("all", &[("alertname", "Watchdog")], 9_999);
+    sim.fire_alert("m2", &[("alertname", "Watchdog"), ("cluster", "m2")], 9_999);
+    sim.run_for(10);
+    let before = sim.inputs().alerts;
+    sim.resolve_alert("m2");
+    sim.advance(50);
+    let mut readings = sim.inputs().alerts;
+    for (query, reading) in &mut readings {
+        let answers = vec![answer("a", None, Some(reading.alerts.to_vec()))];
+        *reading = AlertReading::merge(query, sim.now, answers, before.get(query));
+    }
+    sim.alertmanager.stalled = Some(readings);
+    sim.settle();
+    assert!(sim.message().contains("not received from cluster m2"), "{}", sim.message());
 }
 
 #[test]
@@ -242,7 +393,7 @@ fn rule_29_alert_of_an_unknown_cluster_holds_the_gate_until_some_alert_names_a_m
     sim.run_for(300);
     assert_eq!((sim.reason(), sim.count_running("v2")), ("GateInconclusive", 2));
     assert!(sim.message().contains("names no MemberCluster"), "{}", sim.message());
-    sim.fire_alert("2", &[("alertname", "Watchdog"), ("cluster", "m3")], 0);
+    sim.fire_alert("2", &[("alertname", "Errors"), CRITICAL, ("cluster", "m3"), ("namespace", "store")], 0);
     sim.run_for(300);
     assert_eq!(sim.phase(), Phase::Succeeded);
 }
@@ -271,7 +422,6 @@ fn rule_29_alert_about_another_namespace_or_rollout_counts_only_if_included() {
         sim.agents.get_mut("m1").unwrap().target_namespaces = vec!["through-flux".to_owned()];
         sim.run_for(10);
         sim.fire_alert("1", &[("alertname", "Errors"), CRITICAL, ("cluster", "m1"), label], 0);
-        sim.fire_alert(&format!("{LOST_ALERTS_PREFIX}1"), &[("namespace", "store")], 0);
         sim.run_for(50);
         sim.run_through_soak();
         assert_eq!(sim.reason(), reason, "{rule} {label:?}");

@@ -112,6 +112,23 @@ fn rule_35_late_member_whose_thin_traffic_stops_holds_until_it_is_cordoned() {
 }
 
 #[test]
+fn rule_27_late_member_passes_only_with_a_read_of_alertmanager_after_its_pause() {
+    let mut sim = succeeded(|spec| spec.analysis = Some("{alerts: {match: {severity: critical}}}".to_owned()), healthy);
+    sim.join("prod3");
+    sim.serve(110, healthy);
+    sim.stall_alert_reads();
+    sim.serve(60, healthy);
+    sim.assert_fleet("Measurement", "v2 v2 v2");
+    sim.alertmanager.stalled = None;
+    sim.alertmanager.problem = Some(rollout_core::AlertmanagerProblem::Failed("HTTP 503".to_owned()));
+    sim.settle();
+    sim.assert_fleet("GateNoData", "v2 v2 v2");
+    sim.alertmanager.problem = None;
+    sim.settle();
+    sim.assert_fleet("done", "v2 v2 v2");
+}
+
+#[test]
 fn rule_35_alert_or_lost_health_fails_a_late_member() {
     let faults: [fn(&mut Simulation); 2] = [
         |sim| sim.fire_alert("2", &[("alertname", "Down"), ("severity", "critical"), ("cluster", "prod3")], 0),

@@ -193,15 +193,8 @@ fn rule_96_nothing_soaks_if_nothing_can_be_measured() {
 }
 
 #[test]
-fn rule_96_alert_rule_is_no_evidence_until_an_alert_has_arrived() {
-    let sim = release(rollout(PAUSE, Some(ALERTS)), healthy);
-    sim.assert_fleet("done", "v2 v2");
-    assert_eq!(sim.status.unmeasured, ["alerts (the controller has never received one)"]);
-
-    let mut sim = release(rollout(PAUSE, Some(ALERTS)), idle);
-    sim.assert_fleet("GateNoData", "v2 v1");
-    sim.fire_alert("1", &[("alertname", "Watchdog")], 0);
-    sim.serve(300, idle);
+fn rule_96_alert_rule_is_evidence_for_a_workload_without_requests() {
+    let sim = release(rollout(PAUSE, Some(ALERTS)), idle);
     sim.assert_fleet("done", "v2 v2");
     assert!(!sim.status.not_measured);
 }

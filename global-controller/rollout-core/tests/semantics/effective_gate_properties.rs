@@ -119,8 +119,6 @@ impl Scenario {
             policies.len()
         );
         sim.set_policies(policies);
-        // The hub receives alerts, but none about this release.
-        sim.fire_alert("1", &[("alertname", "Watchdog")], 0);
         Self { sim, description, failing, lateness }
     }
 

@@ -235,7 +235,7 @@ fn rule_58_only_a_user_uninstalls_the_first_revision_of_manifests() {
     sim.edit(|spec| spec.rollback = Some(WINDOW.to_owned()));
     let mut release_and_alert = |name: &str| {
         sim.edit(|spec| spec.manifests = Some(manifests(name)));
-        sim.received_alerts = rollout_core::ReceivedAlerts::new();
+        sim.alertmanager.alerts.clear();
         sim.run_for(31);
         assert_eq!(sim.reason(), "done");
         sim.fire_alert(name, &[("alertname", "Leak"), ("cluster", "dev1")], 0);

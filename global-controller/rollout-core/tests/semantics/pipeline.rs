@@ -68,7 +68,7 @@ fn rule_79_failure_in_the_middle_holds_the_newest_and_spares_the_oldest() {
     sim.run_for(5);
     sim.assert_fleet("EarlierRevisionRejected", "v5 v3 v3");
     assert_runs(&sim, "v3 us Soak, v5 dev EarlierRevisionRejected");
-    sim.received_alerts.remove("1");
+    sim.resolve_alert("1");
     sim.run_for(300);
     assert_eq!((sim.phase(), sim.status.accepted_revision.clone()), (Phase::Holding, Some(sim.revision_of("v3"))));
     assert_eq!(sim.running_tags(), "v5 v3 v3");
@@ -86,7 +86,7 @@ fn rule_79_alert_without_a_cluster_fails_the_newest_run_and_holds_the_earlier_on
     assert_eq!(sim.status.quarantined_revisions, [sim.revision_of("v5")]);
     assert_eq!(sim.status.accepted_revision, Some(sim.revision_of("v2")));
     assert!(sim.status.runs[0].waiting_on.message.contains("a later revision may be the cause"));
-    sim.received_alerts.remove("1");
+    sim.resolve_alert("1");
     sim.run_for(350);
     assert_eq!(sim.running_tags(), "v4 v4 v4");
 }

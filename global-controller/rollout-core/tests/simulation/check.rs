@@ -151,7 +151,7 @@ impl Simulation {
         };
         let Some(gate_spec) = &before.gating.gate else { return };
         for rule in &gate_spec.alerts {
-            self.check_received_alerts(before, rule, is_measured);
+            self.check_alert_gate(rule, is_measured);
         }
         if gate_spec.metrics.is_empty() {
             return;
@@ -285,20 +285,15 @@ impl Simulation {
         }
     }
 
-    /// Checks that no matching alert is firing and that the watchdog alert, if configured, is fresh.
-    fn check_received_alerts(&self, run: &Run, rule: &AlertRule, is_measured: impl Fn(&MemberName) -> bool) {
+    /// Checks that Alertmanager answers, that no matching alert is firing, and that the watchdog alert, if configured, is fresh.
+    fn check_alert_gate(&self, rule: &AlertRule, is_measured: impl Fn(&MemberName) -> bool) {
         let is_watchdog = |name: &str| rule.watchdog.as_ref().is_some_and(|watchdog| watchdog.alertname == name);
-        let (losses, alerts): (Vec<_>, Vec<_>) = self
-            .received_alerts
-            .iter()
-            .filter(|(_, alert)| {
-                alert.namespace().is_none_or(|name| name == "shop")
-                    && alert.labels.get("rollout").is_none_or(|name| self.state.header.name == *name)
-            })
-            .partition(|(key, _)| key.starts_with(rollout_core::LOST_ALERTS_PREFIX));
-        assert!(losses.iter().all(|(_, loss)| loss.starts_at < run.started_at), "advanced although alerts were lost");
-        let firing: Vec<_> =
-            alerts.into_iter().map(|(_, alert)| alert).filter(|alert| alert.ended_at.is_none()).collect();
+        assert_eq!(self.alertmanager.problem, None, "advanced although Alertmanager may lack alerts");
+        let is_about_release = |alert: &&rollout_core::FiringAlert| {
+            alert.namespace().is_none_or(|name| name == "shop")
+                && alert.labels.get("rollout").is_none_or(|name| self.state.header.name == *name)
+        };
+        let firing: Vec<_> = self.alertmanager.alerts.values().filter(is_about_release).collect();
         for alert in &firing {
             let name = alert.labels["alertname"].as_str();
             let labeled = rule.labels.iter().all(|(label, value)| alert.labels.get(label) == Some(value));
@@ -309,9 +304,9 @@ impl Simulation {
             assert!(!counts, "advanced although {alert:?} is firing");
         }
         if let Some(watchdog) = &rule.watchdog {
-            let fresh = |received_at: Timestamp| received_at + secs(watchdog.timeout_seconds.into()) > self.now;
+            let fresh = |updated_at: Timestamp| updated_at + secs(watchdog.timeout_seconds.into()) > self.now;
             let in_effect =
-                firing.iter().any(|alert| is_watchdog(&alert.labels["alertname"]) && fresh(alert.received_at));
+                firing.iter().any(|alert| is_watchdog(&alert.labels["alertname"]) && fresh(alert.updated_at));
             assert!(in_effect, "advanced although the watchdog alert is missing");
         }
     }

@@ -14,6 +14,7 @@ pub fn unconfigured(mode: GateMode) -> GateSettings {
     let query = |text: &str| text.parse().expect("the template is valid");
     GateSettings {
         when_unconfigured: mode,
+        has_alertmanager: true,
         success_rate: DefaultRate {
             queries: Some((
                 query("good{cluster=\"{{cluster}}\"}[{{window}}]"),

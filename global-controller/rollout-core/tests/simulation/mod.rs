@@ -8,6 +8,7 @@
 
 mod actions;
 mod agent;
+mod alertmanager;
 mod check;
 pub mod claims;
 pub mod hub;
@@ -31,8 +32,8 @@ use crds::{
 };
 use rollout_core::{
     ActionInfo, Alert, AlertKind, Claims, Command, ConditionSummary, Decision, DesiredState, Evidence, FactKey,
-    GateSettings, Inputs, MemberInfo, MemberMap, MemberName, Problem, Reachability, ReceivedAlerts, Rollout,
-    RolloutState, Summary, TimeDelta, Timestamp, WaitingOn, alerts, summarize, waiting_on,
+    GateSettings, Inputs, MemberInfo, MemberMap, MemberName, Problem, Reachability, Rollout, RolloutState, Summary,
+    TimeDelta, Timestamp, WaitingOn, alerts, summarize, waiting_on,
 };
 
 pub use agent::{Agent, images};
@@ -67,8 +68,7 @@ pub struct Simulation {
     pub gates: GateSettings,
     /// What the gates have measured.
     pub evidence: Evidence,
-    /// The alerts received from Alertmanagers.
-    pub received_alerts: ReceivedAlerts,
+    pub alertmanager: alertmanager::Alertmanager,
     /// Stubbed Prometheus results by series. Series without an entry pass.
     pub stubbed_results: BTreeMap<FactKey, Vec<QueryResult>>,
     /// The traffic history of each member that has traffic.
@@ -122,7 +122,7 @@ impl Simulation {
             agents: BTreeMap::new(),
             gates: metrics::unconfigured(GateMode::TimerOnly),
             evidence: Evidence::default(),
-            received_alerts: ReceivedAlerts::new(),
+            alertmanager: alertmanager::Alertmanager::default(),
             stubbed_results: BTreeMap::new(),
             traffic: BTreeMap::new(),
             service: None,
@@ -314,7 +314,7 @@ impl Simulation {
     pub fn inputs(&self) -> Inputs {
         let (desired, mut hub) = (self.desired(), self.hub.facts());
         hub.policies = rollout_core::relevant_policies(&hub.policies, &self.state, &desired).effective_at(self.now);
-        Inputs {
+        let inputs = Inputs {
             batch_size: self.batch_size,
             now: self.now,
             desired,
@@ -328,13 +328,14 @@ impl Simulation {
             claims: self.claims.clone(),
             actions: self.actions.clone(),
             evidence: self.evidence.clone(),
-            alerts: self.received_alerts.clone(),
+            alerts: rollout_core::AlertReadings::new(),
             gates: Arc::new(self.gates.clone()),
             hub_fresh: self.hub_fresh,
             leading_since: self.judging_since,
             hub,
             recovery: Some(Arc::new(self.recovery())),
-        }
+        };
+        Inputs { alerts: self.read_alerts(&inputs), ..inputs }
     }
 
     // Time.

@@ -122,7 +122,6 @@ async fn apply_watch_events(mirror: &SharedMirror, mut loaded: InitialLoad) -> b
 
 #[cfg(test)]
 mod tests {
-    use rollout_core::{ReceivedAlert, Timestamp};
     use serde_json::json;
     use store::Op;
 
@@ -130,18 +129,12 @@ mod tests {
 
     use crate::cli::open_store::fixtures::open_leader;
 
-    /// A mirror that starts late sees earlier writes, such as an uploaded assignment and an alert, even with more than
-    /// a page of decisions between them.
+    /// A mirror that starts late sees earlier writes, such as an uploaded assignment, even behind more than a page
+    /// of decisions.
     #[tokio::test(flavor = "multi_thread")]
     async fn initial_load_reads_everything_except_decisions() {
         let dir = tempfile::tempdir().unwrap();
         let store = open_leader(dir.path()).await;
-        let alert = ReceivedAlert {
-            labels: [("alertname".to_owned(), "a".to_owned())].into(),
-            starts_at: Timestamp::from_millis(1),
-            ended_at: None,
-            received_at: Timestamp::from_millis(1),
-        };
         let fence = json!({"epoch": 6, "generation": 1});
         let assignment = crds::RolloutAssignment::new(
             "r",
@@ -157,7 +150,6 @@ mod tests {
             .unwrap(),
         );
         let mut puts = vec![
-            (keys::alert("7a"), json!(alert)),
             (keys::EPOCH.to_owned(), json!(7)),
             (keys::upload_complete("m"), json!(7)),
             (keys::uploaded_assignment("m", "r"), json!(assignment)),
@@ -173,7 +165,6 @@ mod tests {
         let loaded = load_mirror(&store).await.unwrap();
         assert_eq!(loaded.pages.len(), 2, "decisions are skipped rather than read and discarded");
         let mirror = loaded.mirror;
-        assert_eq!(mirror.alerts().keys().collect::<Vec<_>>(), ["7a"]);
         assert!(mirror.uploads("u").contains_key("m"));
         store.close().await;
     }

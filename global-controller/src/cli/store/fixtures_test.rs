@@ -10,7 +10,7 @@ use crds::{
 };
 use e2e::fixture::{CONTROLLER, Fixture, LostFields, MEMBERS};
 use futures::StreamExt as _;
-use rollout_core::{MemberRecord, ReceivedAlert, RetainedState, RunHistoryEntry};
+use rollout_core::{MemberRecord, RetainedState, RunHistoryEntry};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -80,7 +80,6 @@ fn decode_and_encode(parsed: &Key<'_>, key: &str, value: &[u8]) -> Option<Value>
             let fact = records::parse_fact(key, fact, value).unwrap_or_else(|error| panic!("{key}: {error}"));
             return Some(serde_json::from_str(&serde_json::to_string(&fact).unwrap()).unwrap());
         }
-        Key::Alert { .. } => convert::<ReceivedAlert>,
         Key::Outbox => convert::<records::OutboxRecord>,
         Key::Decision { .. } => convert::<DecisionRecord>,
         Key::Journal => match key.split('/').nth(2) {
@@ -95,7 +94,7 @@ fn decode_and_encode(parsed: &Key<'_>, key: &str, value: &[u8]) -> Option<Value>
             ManifestBundle::from_bytes(value).unwrap();
             return None;
         }
-        Key::ClaimsVersion => return None,
+        Key::ClaimsVersion | Key::ObsoleteAlert => return None,
     };
     Some(convert(key, value))
 }
@@ -129,7 +128,7 @@ async fn read_all_versions(fixture: &Fixture, archive: &str) -> Vec<(String, byt
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_field_in_a_data_directory_is_found() {
-    let expected = "Ahead Alert ArtifactChunk Assignment Binding Claims ClaimsVersion Decision Enrollment Epoch Fact Header History Hub \
+    let expected = "Ahead ArtifactChunk Assignment Binding Claims ClaimsVersion Decision Enrollment Epoch Fact Header History Hub \
                     Info Journal Member ObservedCluster Outbox Payload Plan Problem Reachability Recovery Report Retained Rewind \
                     UploadComplete UploadedAssignment";
     for fixture in Fixture::all() {

@@ -14,7 +14,7 @@ use std::borrow::Cow;
 use rollout_core::FactKey;
 use serde_json::{Value, json};
 
-use crate::common::keys::Key;
+use crate::common::keys::{self, Key};
 
 struct Migration {
     applies_to: fn(&Key<'_>) -> bool,
@@ -61,6 +61,9 @@ const MIGRATIONS: [Migration; 7] = [
         apply: |member| rename_field(member, "awaitsPodDeletion", "isDeadlineSuspended"),
     },
 ];
+
+/// The key prefixes of records that only earlier formats have. Nothing reads them, and a new leader deletes them.
+pub(crate) const OBSOLETE_PREFIXES: [&str; 1] = [keys::OBSOLETE_ALERTS];
 
 /// Returns the JSON of a record in the current format. Invalid JSON is returned unchanged, so that parsing it fails.
 pub(crate) fn migrate<'a>(key: &str, json: &'a str) -> Cow<'a, str> {
@@ -139,7 +142,6 @@ mod tests {
     use rollout_core::{Analysis, MemberRecord, RateRule, Run};
 
     use super::*;
-    use crate::common::keys;
     use crate::common::records::{HeaderRecord, PlanRecord, parse};
     use crate::testing::objects::pipeline_state;
 

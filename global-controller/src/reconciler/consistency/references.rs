@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{DecisionRecord, Fence, Intent, Report, Revision, RolloutAssignment, RolloutAssignmentSpec};
-use rollout_core::{Claim, ClaimTable, Header, MemberPhase, MemberRecord, ReceivedAlert, RunHistoryEntry, Target};
+use rollout_core::{Claim, ClaimTable, Header, MemberPhase, MemberRecord, RunHistoryEntry, Target};
 use store::KeyValue;
 
 use super::Violation;
@@ -147,14 +147,13 @@ impl StoreIndex {
             }
             Key::Rejections { .. } => drop(parse::<rollout_core::Rejections>(name, value)?),
             Key::Retained { .. } => drop(parse::<rollout_core::RetainedState>(name, value)?),
-            Key::Alert { .. } => drop(parse::<ReceivedAlert>(name, value)?),
             Key::Outbox => drop(parse::<OutboxRecord>(name, value)?),
             Key::Decision { uid, number } => {
                 parse::<DecisionRecord>(name, value)?;
                 self.decisions.entry(uid.to_owned()).or_default().insert(number);
             }
             // No record refers to these.
-            Key::ArtifactChunk | Key::ClaimsVersion | Key::Journal => {}
+            Key::ArtifactChunk | Key::ClaimsVersion | Key::Journal | Key::ObsoleteAlert => {}
         }
         Ok(())
     }

@@ -18,7 +18,6 @@ use crate::testing::objects::set;
 use crate::testing::replica::TestReplica;
 use crate::testing::requests::{TestRequest, rollout};
 use crate::testing::users::FakeUsers;
-use server_client::Secrets;
 
 /// Paths that read directly from the store.
 const STORE_PATHS: [&str; 4] = ["decisions", "runs", "runs/u/1", "rollouts/r/payloads/7a"];
@@ -51,7 +50,7 @@ async fn setup(mode: AccessMode, records: Vec<Op>) -> (TestReplica, Router) {
         AccessMode::PortForward => DashboardAccess::Loopback,
         AccessMode::Proxy(secret) => DashboardAccess::Proxy(replica.write_file("proxy", &format!("{secret}\n"))),
     };
-    let routes = router(&replica.context, &mtls::Identity::empty(), view, Secrets::none(), hub_config, access);
+    let routes = router(&replica.context, &mtls::Identity::empty(), view, hub_config, access);
     (replica, routes)
 }
 
@@ -143,11 +142,6 @@ async fn no_data_is_served_and_no_body_is_read_before_login() {
             "{path}"
         );
     }
-    TestRequest::stalled_post("/api/v1/alerts")
-        .bearer("not the hub's")
-        .send(&routes)
-        .await
-        .assert_contains(403, "alerts.webhook");
     replica.close().await;
 }
 
@@ -156,7 +150,7 @@ async fn request_that_bypasses_the_proxy_gets_nothing() {
     const HEADER: &str = "x-rollout-proxy-secret";
     const SECRET: &str = "0123456789abcdef0123456789abcdef";
     let (replica, routes) = setup(AccessMode::Proxy(SECRET), Vec::new()).await;
-    for path in ["/", "/api/v1/leader", "/api/v1/runs", "/api/v1/login", "/api/v1/plan", "/api/v1/alerts", "/unknown"] {
+    for path in ["/", "/api/v1/leader", "/api/v1/runs", "/api/v1/login", "/api/v1/plan", "/unknown"] {
         let get = || TestRequest::get(path).header("host", "localhost");
         let guesses = ["", &SECRET[1..], &SECRET.replace('f', "e")].map(|guess| get().header(HEADER, guess));
         for request in [get(), get().bearer("ada"), TestRequest::stalled_post(path)].into_iter().chain(guesses) {

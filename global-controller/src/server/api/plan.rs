@@ -25,8 +25,8 @@ use crds::{
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_core::{
-    AnalysisTemplate, DesiredState, Evidence, FieldLimit, JsonSize, MemberName, PlanPreflight, QueryTarget, Transition,
-    preview, record_results, transitions,
+    AlertReadings, AnalysisTemplate, DesiredState, Evidence, FieldLimit, JsonSize, MemberName, PlanPreflight,
+    QueryTarget, Transition, preview, record_results, transitions,
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -181,8 +181,15 @@ async fn build_plan(
             }
         },
     };
-    if let Some(preflight) = preflight {
-        let results = run_preflight(planner, &preflight, is_local, &scopes, user_client, &mut response.leader).await;
+    if let Some(mut preflight) = preflight {
+        let (results, alerts) = tokio::join!(
+            run_preflight(planner, &preflight, is_local, &scopes, user_client, &mut response.leader),
+            read_alerts(planner, &preflight, is_local),
+        );
+        match alerts {
+            Ok(readings) => preflight.set_alerts(&readings),
+            Err(reason) => response.warnings.push(format!("Alertmanager was not checked: {reason}")),
+        }
         let evidence = results.unwrap_or_else(|reason| {
             response.warnings.push(format!("the queries were not checked: {reason}"));
             Evidence::default()
@@ -323,6 +330,22 @@ async fn run_preflight(
     };
     let timed_out = |_| format!("timed out after {}s", PREFLIGHT_TIMEOUT.as_secs());
     timeout(PREFLIGHT_TIMEOUT, run).await.map_err(timed_out)
+}
+
+/// Reads the alerts for a plan's gates, with the same limits as its queries.
+async fn read_alerts(planner: &Planner, preflight: &PlanPreflight, is_local: bool) -> Result<AlertReadings, String> {
+    let queries = preflight.alert_queries();
+    if queries.is_empty() {
+        return Ok(AlertReadings::new());
+    }
+    if !is_local {
+        return Err("the controller reads it only for a port-forward".to_owned());
+    }
+    let read = async {
+        let _permit = planner.preflight_permits.acquire().await;
+        planner.alertmanagers.read_once(&queries).await
+    };
+    timeout(PREFLIGHT_TIMEOUT, read).await.map_err(|_| format!("timed out after {}s", PREFLIGHT_TIMEOUT.as_secs()))
 }
 
 /// Allows a preflight against a source that is restricted to namespaces only if the user could run the same rollout.

@@ -287,6 +287,17 @@ fn judge_privileged_namespaces(namespaces: &[String]) -> MemberFinding {
     ("no level enforced".to_owned(), Verdict::Warning.of("pod security", message).with_fix(fix))
 }
 
+/// Returns a warning if a rollout would not start, because its gate lacks a metric source or Alertmanager.
+pub(super) fn judge_gate_sources(plan: &crds::PlanResponse) -> Option<Finding> {
+    let waiting = plan.waiting_on.as_ref()?;
+    if !matches!(waiting.reason, Reason::SourceMissing | Reason::SourceUnreachable) {
+        return None;
+    }
+    let text = sanitize_line(&format!("rollout {}: {}", plan.name, waiting.message));
+    let fix = waiting.next_steps.first().map(|step| sanitize_line(&step.description));
+    Some(Verdict::Warning.of("sources", text).with_fix(fix.unwrap_or_default()))
+}
+
 /// Returns a finding for each workload that a plan would measure.
 pub(super) fn judge_measurements(plan: &crds::PlanResponse) -> Vec<Finding> {
     let judge = |crds::PlannedMeasurement { workload, summary, fix, .. }: &crds::PlannedMeasurement| {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use crds::Verdict;
 
-use super::alerts::{find_member_alerts, has_alert_evidence};
+use super::alert_coverage::{AlertCoverage, AlertGap};
+use super::alerts::MemberAlerts;
 use super::assessment::Assessment;
 use super::failure::Failure;
 use super::findings::finding_of;
@@ -13,7 +14,6 @@ use crate::analysis::series::run::AnalysisRun;
 use crate::analysis::series::state::Series;
 use crate::analysis::series::timing::UNDECIDED_GRACE;
 use crate::common::{MemberName, Timestamp};
-use crate::gate::alerts::MissingWatchdog;
 use crate::model::run::subject::Subject;
 use crate::model::{CatchUp, RolloutState};
 use crate::progress::view::RunView;
@@ -38,7 +38,7 @@ pub(crate) enum CatchUpHold<'a> {
     Finding(Box<Series<'a>>),
     /// The series has not passed long after the end of the member's pause.
     Overdue(Box<Series<'a>>),
-    MissingWatchdog(MissingWatchdog),
+    AlertGap(AlertGap<'a>),
 }
 
 impl CatchUpHold<'_> {
@@ -46,7 +46,7 @@ impl CatchUpHold<'_> {
         match self {
             Self::Failed(_) => Verdict::Fail,
             Self::Finding(_) | Self::Overdue(_) => Verdict::Inconclusive,
-            Self::MissingWatchdog(_) => Verdict::NoData,
+            Self::AlertGap(_) => Verdict::NoData,
         }
     }
 }
@@ -68,9 +68,14 @@ pub(super) fn judge_catch_ups<'v, 'a>(
         let tally = view.rollout.tally;
         let is_in_stage =
             |name: &&MemberName| tally.progress_of(name).is_some_and(|one| one.stage == stage.active.stage);
+        let rules = &stage.active.gate.alerts;
+        let alerts: Vec<_> =
+            rules.iter().map(|rule| MemberAlerts::of(rule, gate.run, gate.state, gate.inputs)).collect();
+        let coverage = AlertCoverage::of(rules, gate.inputs);
         for name in view.catching_up(CatchUp::Measuring).filter(is_in_stage) {
             let own = by_member.get(name).map_or(&[][..], Vec::as_slice);
-            results.extend(judge_member(gate, &stage.active, name, own).map(|result| (name, result)));
+            results
+                .extend(judge_member(gate, &stage.active, name, own, &alerts, &coverage).map(|result| (name, result)));
         }
     }
     results
@@ -82,6 +87,8 @@ fn judge_member<'a>(
     active: &AnalysisRun<'_>,
     name: &MemberName,
     own: &[&Series<'a>],
+    alerts: &[MemberAlerts<'_, 'a>],
+    coverage: &AlertCoverage<'a>,
 ) -> Option<CatchUpResult<'a>> {
     let Assessment { run, state, inputs, .. } = *gate;
     let find = |is_wanted: &dyn Fn(&Series<'_>) -> bool| {
@@ -89,7 +96,8 @@ fn judge_member<'a>(
     };
     let record = state.members.get(name)?;
     let failed = find(&|series| series.exceeds_failure_limit()).map(Failure::Series);
-    if let Some(failure) = failed.or_else(|| find_member_alerts(active, name, state, inputs).map(Failure::Alerts)) {
+    if let Some(failure) = failed.or_else(|| alerts.iter().find_map(|rule| rule.find_firing(name)).map(Failure::Alerts))
+    {
         // If the member has fallen back from the rejected v3 to v2, its previous state is no way out.
         let previous = record.previous().and_then(|previous| previous.revision.as_ref());
         let can_return = previous.is_none_or(|revision| !state.revision_phase(revision).is_rejected());
@@ -110,16 +118,16 @@ fn judge_member<'a>(
         series @ Some(_) => return Some(CatchUpResult::Pending { series, until: None }),
         None => {}
     }
-    let mut rules = active.gate.alerts.iter();
-    if let Some(missing) = rules.find_map(|rule| rule.missing_watchdog([name].into_iter(), &inputs.alerts, inputs.now))
-    {
-        return Some(CatchUpResult::Held(CatchUpHold::MissingWatchdog(missing)));
+    match coverage.find_gap(&[name], ends_at) {
+        Some(AlertGap::Unread) => return Some(CatchUpResult::Pending { series: None, until: None }),
+        Some(gap) => return Some(CatchUpResult::Held(CatchUpHold::AlertGap(gap))),
+        None => {}
     }
     let mut judged = own.iter().filter(|series| !is_skipped(series));
     let is_measured = if active.gate.metrics.iter().any(|metric| metric.rule.is_success_rate()) {
         judged.any(|series| series.metric.rule.is_success_rate())
     } else {
-        judged.next().is_some() || has_alert_evidence(active, inputs)
+        judged.next().is_some() || !alerts.is_empty()
     };
     Some(CatchUpResult::Ended((!is_measured).then_some(CatchUp::Unmeasured)))
 }

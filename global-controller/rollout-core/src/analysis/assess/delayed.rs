@@ -7,7 +7,7 @@ use crds::Verdict;
 
 use super::assessment::Assessment;
 use super::preflight::{is_failure_accepted, may_update_failing};
-use crate::analysis::probe::preflight::{Preflight, VALID_FOR};
+use crate::analysis::probe::preflight::{Preflight, VALID_FOR, upcoming_members};
 use crate::analysis::series::baselines::find_preflight;
 use crate::analysis::series::timing::{DRAIN, HEALTHY_SECONDS, SHORTEST_SECONDS, UNDECIDED_GRACE};
 use crate::common::{MemberName, TimeDelta, Timestamp};
@@ -77,13 +77,15 @@ pub(crate) fn find_baseline_fault<'a>(view: RunView<'a>, name: &MemberName) -> O
 /// Returns the members that would be updated next, but are failing without the revision.
 pub(crate) fn find_failing_members(view: RunView<'_>) -> Vec<MemberName> {
     let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
-    let Some(preflight) = Preflight::of(run, state, inputs) else { return Vec::new() };
+    if Preflight::of(run, state, inputs).is_none() {
+        return Vec::new();
+    }
     let is_failing = |name: &&MemberName| {
         current_preflight(run, name, inputs).is_some()
             && find_baseline_fault(view, name).is_some()
             && view.category_of(name) == Some(Category::Ready)
     };
-    preflight.upcoming_members(view).filter(is_failing).cloned().collect()
+    upcoming_members(view).filter(is_failing).cloned().collect()
 }
 
 /// Returns the waiting members that may now be updated.

@@ -1,6 +1,5 @@
 //! What a pause skips, because no user has asked for it and there is nothing to measure (rule 96).
 
-use super::alerts::has_alert_evidence;
 use super::assessment::Assessment;
 use crate::analysis::series::state::Series;
 use crate::common::MemberName;
@@ -9,8 +8,6 @@ use crate::common::MemberName;
 pub(crate) struct Unmeasured<'a> {
     /// Whether no updated member has pods.
     pub has_no_members: bool,
-    /// Whether the gate has alerts, but the controller has never received one.
-    pub has_no_alerts: bool,
     /// A member on which a part of the release is not in use yet, and the cause that its agent has reported.
     pub untested: Option<(&'a MemberName, &'a String)>,
     /// The success rates that are skipped.
@@ -24,16 +21,14 @@ pub(super) fn find_unmeasured<'a>(gate: &Assessment<'a>) -> Option<Unmeasured<'a
     let Assessment { state, inputs, .. } = *gate;
     let pause = gate.pause()?;
     let members = pause.active.measurable_members(state, inputs);
-    let has_alert_evidence = has_alert_evidence(&pause.active, inputs);
     let find_untested = |&name: &&'a MemberName| {
         let (_, report) = inputs.report(name)?;
         Some((name, report.workload.as_ref()?.untested_config.as_ref()?))
     };
     Some(Unmeasured {
         has_no_members: members.is_empty(),
-        has_no_alerts: !pause.active.gate.alerts.is_empty() && !has_alert_evidence,
         untested: members.keys().find_map(find_untested),
         rates: pause.sorted().skipped.iter().filter(|series| series.metric.rule.is_success_rate()).cloned().collect(),
-        is_total: pause.judged().is_empty() && !has_alert_evidence,
+        is_total: pause.judged().is_empty() && pause.active.gate.alerts.is_empty(),
     })
 }

@@ -2,7 +2,7 @@
 
 use crds::{OnNoData, Verdict};
 
-use super::alerts::{AlertDoubt, find_alert_doubt, has_alert_evidence};
+use super::alerts::{AlertDoubt, find_alert_doubt};
 use super::assessment::{Assessment, Stage};
 use super::failure::{Failure, find_alerts, find_outside_pause, find_unjudged};
 use super::findings::{finding_of, pause_result_of};
@@ -53,8 +53,6 @@ pub(crate) enum Basis<'a> {
     Waived,
     /// The gate has only alerts, and none fires.
     NoAlertFires,
-    /// The gate has only alerts, and the controller has never received one.
-    NoAlertEver,
     Alerts(AlertDoubt<'a>),
     /// The series has not passed.
     Series(Box<Series<'a>>),
@@ -142,10 +140,10 @@ fn assess_pause<'a>(gate: &Assessment<'a>, pause: &Stage<'a>) -> PauseReport<'a>
     {
         report = report.decided_by(early, None);
     }
-    // A missing watchdog or an older alert only withholds a pass. It must not replace the verdict of a metric.
+    // An unread Alertmanager or an older alert only withholds a pass. It must not replace the verdict of a metric.
     let may_pass = active.is_expired(inputs.now) && report.verdict.is_none_or(|verdict| verdict == Verdict::Pass);
     if may_pass && let Some(doubt) = find_alert_doubt(active, state, inputs) {
-        return PauseReport { verdict: Some(doubt.verdict()), basis: Basis::Alerts(doubt), ..report };
+        return PauseReport { verdict: doubt.verdict(), basis: Basis::Alerts(doubt), ..report };
     }
     if report.passes()
         && let Some(series) = find_undecided_in_earlier_stage(gate, active.stage)
@@ -208,10 +206,8 @@ fn assess_without_series<'a>(active: &AnalysisRun<'_>, state: &RolloutState, inp
         (Verdict::Pass, Basis::NoRequests)
     } else if active.measurable_members(state, inputs).is_empty() {
         (Verdict::NoData, Basis::NoMembers)
-    } else if has_alert_evidence(active, inputs) {
-        (Verdict::Pass, Basis::NoAlertFires)
     } else {
-        (Verdict::NoData, Basis::NoAlertEver)
+        (Verdict::Pass, Basis::NoAlertFires)
     }
 }
 

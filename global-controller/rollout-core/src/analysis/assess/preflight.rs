@@ -1,9 +1,10 @@
 //! Decides whether the preflights admit the members that would be updated next (rule 26).
 
-use crate::analysis::probe::preflight::{Preflight, VALID_FOR};
-use crate::common::MemberName;
+use super::alert_coverage::{AlertCoverage, AlertGap};
+use crate::analysis::probe::preflight::{Preflight, VALID_FOR, upcoming_members};
+use crate::common::{MemberName, Timestamp};
 use crate::gate::{PreflightOutcome, PreflightResult};
-use crate::model::{MemberPhase, MemberRecord, Run};
+use crate::model::{Inputs, MemberPhase, MemberRecord, Run};
 use crate::progress::reports::current_report;
 use crate::progress::view::{RolloutView, RunView};
 use crate::target::rejected_revision;
@@ -41,6 +42,8 @@ pub(crate) struct PreflightBlock<'a> {
     pub finding: PreflightFinding,
     pub member: &'a MemberName,
     pub result: Option<&'a PreflightResult>,
+    /// The cause, if it is the alert gate and not a query.
+    pub alert_gap: Option<AlertGap<'a>>,
 }
 
 /// Returns a predicate for the ready members that may be updated now.
@@ -51,28 +54,61 @@ pub(crate) fn admit_members(view: RunView<'_>) -> impl Fn(&&MemberName) -> bool 
 }
 
 pub(crate) fn find_preflight_block(view: RunView<'_>) -> Option<PreflightBlock<'_>> {
+    let blocks = find_query_block(view).into_iter().chain(find_alert_block(view));
+    blocks.min_by_key(|block| std::cmp::Reverse(block.finding))
+}
+
+fn find_query_block(view: RunView<'_>) -> Option<PreflightBlock<'_>> {
     let preflight = Preflight::of(view.run, view.rollout.state, view.rollout.inputs)?;
-    let blocks = preflight.upcoming_members(view).filter(|member| preflight.is_needed(member)).filter_map(|member| {
+    let blocks = upcoming_members(view).filter(|member| preflight.is_needed(member)).filter_map(|member| {
         let result = preflight.result(member);
-        Some(PreflightBlock { finding: assess_result(view, member, result)?, member, result })
+        Some(PreflightBlock { finding: assess_result(view, member, result)?, member, result, alert_gap: None })
     });
     blocks.min_by_key(|block| std::cmp::Reverse(block.finding))
+}
+
+/// Checks that an alert about the next members would be seen.
+fn find_alert_block(view: RunView<'_>) -> Option<PreflightBlock<'_>> {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    let coverage = find_awaited_alerts(run, inputs)?;
+    let unassigned = upcoming_members(view).filter(|member| !state.phase_in(run, member).is_assigned());
+    let blocks = unassigned.filter_map(|member| {
+        let gap = coverage.find_gap(&[member], Timestamp::MIN)?;
+        let finding =
+            if gap.verdict().is_some() { assess_unreachable(view, member)? } else { PreflightFinding::Pending };
+        Some(PreflightBlock { finding, member, result: None, alert_gap: Some(gap) })
+    });
+    blocks.min_by_key(|block| std::cmp::Reverse(block.finding))
+}
+
+/// Returns the coverage of the alert gate, if a run has one and a pause or soak follows its next update.
+pub(crate) fn find_awaited_alerts<'a>(run: &Run, inputs: &'a Inputs) -> Option<AlertCoverage<'a>> {
+    let rules = &run.gating.gate.as_ref()?.alerts;
+    let is_awaited = !rules.is_empty() && run.is_progressing() && run.measures_from(run.step);
+    is_awaited.then(|| AlertCoverage::of(rules, inputs))
+}
+
+/// Returns why a member is not updated while a source is unreachable.
+fn assess_unreachable(view: RunView<'_>, member: &MemberName) -> Option<PreflightFinding> {
+    match is_serving(view, member) {
+        Some(true) => Some(PreflightFinding::SourceUnreachable),
+        // A workload that is already down is updated anyway.
+        Some(false) => None,
+        None => Some(PreflightFinding::Pending),
+    }
 }
 
 /// Returns why the result for a member's current queries does not admit it.
 fn assess_result(view: RunView<'_>, member: &MemberName, result: Option<&PreflightResult>) -> Option<PreflightFinding> {
     let Some(result) = result else { return Some(PreflightFinding::Pending) };
-    let if_health_is_known =
-        |finding| Some(if is_serving(view, member).is_some() { finding } else { PreflightFinding::Pending });
     match PreflightFinding::of(result.outcome) {
         // A late refresh must not interrupt the hold and its alert, so the age of the result does not matter.
         None if result.lacks_series && needs_series(view, member) => {
-            if_health_is_known(PreflightFinding::NoRequestMetrics)
+            let is_health_known = is_serving(view, member).is_some();
+            Some(if is_health_known { PreflightFinding::NoRequestMetrics } else { PreflightFinding::Pending })
         }
         None => (view.rollout.inputs.now >= result.at + VALID_FOR).then_some(PreflightFinding::Pending),
-        // A workload that is already down is updated anyway.
-        Some(PreflightFinding::SourceUnreachable) if is_down(view, member) => None,
-        Some(PreflightFinding::SourceUnreachable) => if_health_is_known(PreflightFinding::SourceUnreachable),
+        Some(PreflightFinding::SourceUnreachable) => assess_unreachable(view, member),
         finding => finding,
     }
 }

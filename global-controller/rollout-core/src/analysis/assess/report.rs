@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crds::Verdict;
 
-use super::alerts::next_watchdog_expiry;
+use super::alert_coverage::next_watchdog_expiry;
 use super::assessment::{Assessment, Stage};
 use super::catch_up::{CatchUpResult, judge_catch_ups};
 use super::delayed::find_passed_members;

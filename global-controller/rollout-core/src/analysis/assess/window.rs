@@ -2,7 +2,7 @@
 
 use crds::{RollbackMode, Verdict};
 
-use super::alerts::{AlertDoubt, find_alert_doubt, has_alert_evidence};
+use super::alerts::{AlertDoubt, find_alert_doubt};
 use super::assessment::{Assessment, Stage};
 use super::failure::{Failure, find_alerts, find_outside_pause, find_unjudged};
 use super::hold::{Hold, find_table_hold};
@@ -60,7 +60,7 @@ impl WindowResult<'_> {
         match self {
             Self::NotMeasured => Some(Verdict::NoData),
             Self::NoAlertFires => Some(Verdict::Pass),
-            Self::Alerts(doubt) => Some(doubt.verdict()),
+            Self::Alerts(doubt) => doubt.verdict(),
             // A failed measurement within the failure limit does not fail the gate.
             Self::Series(series) if series.verdict() == Some(Verdict::Fail) => Some(Verdict::Inconclusive),
             Self::Series(series) => series.verdict(),
@@ -132,7 +132,7 @@ fn find_stage_result<'a>(gate: &Assessment<'a>, stage: &Stage<'a>) -> Option<Win
         return Some(WindowResult::Series(Box::new(worst.clone())));
     }
     let needs_series = active.gate.metrics.iter().any(|metric| active.measures(metric) && !metric.is_implied);
-    (has_alert_evidence(active, gate.inputs) && !needs_series).then_some(WindowResult::NoAlertFires)
+    (!active.gate.alerts.is_empty() && !needs_series).then_some(WindowResult::NoAlertFires)
 }
 
 /// Ranks results from best to worst. A series that has not been measured yet keeps the window from showing a pass.

@@ -19,14 +19,11 @@ const MAX_NOTE_CHARS: usize = 400;
 /// Describes what the current `pause` or soak of a run skips, or its stage if that has no gate.
 pub(crate) fn describe_gaps(run: &Run, pause: Option<Unmeasured<'_>>) -> Gaps {
     let mut notes = Vec::from_iter(run.describe_missing_default_gate(run.stage_index).map(str::to_owned));
-    let Some(Unmeasured { has_no_members, has_no_alerts, untested, rates, is_total }) = pause else {
+    let Some(Unmeasured { has_no_members, untested, rates, is_total }) = pause else {
         return Gaps { notes, is_total: false };
     };
     if has_no_members {
         notes.push(format!("requests{} (no cluster has pods)", format::in_stage(run.stage_name())));
-    }
-    if has_no_alerts {
-        notes.push("alerts (the controller has never received one)".to_owned());
     }
     notes.extend(untested.map(|(name, cause)| format!("a part of the release on cluster {name} ({cause})")));
     notes.extend(describe_skipped(&rates));

@@ -1,9 +1,10 @@
 //! The sentences about preflights (rule 26).
 
-use super::alerts::describe_missing_watchdog;
+use super::alerts::describe_gap;
 use super::missing_series::describe_missing_series;
 use super::numbers::{format_rate, format_rate_near_minimum, format_seconds};
-use super::reading::{EMPTY_NUMERATOR, describe_bad_value, shorten};
+use super::reading::{EMPTY_NUMERATOR, describe_bad_value};
+use crate::analysis::assess::alert_coverage::AlertGap;
 use crate::analysis::assess::preflight::{PreflightBlock, PreflightFinding};
 use crate::analysis::measure::baseline::Fault;
 use crate::analysis::measure::check::MAX_CHECK_DETAIL_CHARS;
@@ -16,7 +17,6 @@ use crate::model::{Inputs, Run};
 pub(crate) fn describe_status(status: &QueryStatus<'_>) -> String {
     let text = match status {
         QueryStatus::Passed => "all queries returned series".to_owned(),
-        QueryStatus::MissingWatchdog(missing) => shorten(&describe_missing_watchdog(missing)),
         QueryStatus::Unavailable(checked, reason) | QueryStatus::Rejected(checked, reason) => {
             format!("metric {}: {reason}", checked.metric)
         }
@@ -62,9 +62,18 @@ pub(crate) fn describe_preflight(members: &[&MemberName], result: &PreflightResu
     Diagnosis { text, queries: result.queries.clone(), remedy: None }
 }
 
+/// Describes a gap in the alerts as a phrase that follows "in the preflight".
+pub(crate) fn describe_alert_block(gap: &AlertGap<'_>) -> Diagnosis {
+    let found = describe_gap(gap);
+    Diagnosis { text: format!("for the alert gate: {}", found.text), ..found }
+}
+
 /// Describes what keeps the next members of a run from being updated.
 pub(crate) fn describe_block(block: &PreflightBlock<'_>, run: &Run, inputs: &Inputs) -> Diagnosis {
     let member = block.member;
+    if let Some(gap) = &block.alert_gap {
+        return describe_alert_block(gap);
+    }
     match (block.result, block.finding) {
         (None, _) | (_, PreflightFinding::Pending) => Diagnosis::new(format!("on cluster {member}")),
         (Some(result), PreflightFinding::NoRequestMetrics) => describe_missing_series(run, &[member], result, inputs),

@@ -1,7 +1,8 @@
 //! The sentences about the gate of a run in progress. Each is a lowercase fragment to embed in a message.
 
-use super::alerts::{NO_ALERT_FIRES, describe_doubt, describe_firing};
+use super::alerts::{NO_ALERT_FIRES, describe_doubt, describe_firing, describe_gap};
 use super::series::{describe_failed_series, describe_progress, describe_series, format_workload};
+use crate::analysis::assess::alerts::AlertDoubt;
 use crate::analysis::assess::failure::Failure;
 use crate::analysis::assess::pause::{Basis, Outcome, PauseReport};
 use crate::analysis::assess::report::RecheckResult;
@@ -36,16 +37,17 @@ pub(crate) fn describe_pause(pause: &PauseReport<'_>) -> String {
         Basis::NoRequests => "no requests to measure".to_owned(),
         Basis::Waived => "no updated cluster has requests, which a user has accepted".to_owned(),
         Basis::NoAlertFires => NO_ALERT_FIRES.to_owned(),
-        Basis::NoAlertEver => {
-            "the controller has never received an alert, so their absence shows nothing; route the Watchdog \
-             alert to its webhook"
-                .to_owned()
-        }
         Basis::Alerts(doubt) => describe_doubt(doubt),
         Basis::Series(series) => describe_series(series),
         Basis::Incomplete { series, required } => describe_progress(series, *required),
         Basis::Passed(summary) => describe_pass(summary),
     }
+}
+
+/// Returns the next step for a pause that lacks the alerts of Alertmanager.
+pub(crate) fn find_alert_remedy(pause: &PauseReport<'_>) -> Option<crds::NextStep> {
+    let Basis::Alerts(AlertDoubt::Gap(gap)) = &pause.basis else { return None };
+    describe_gap(gap).remedy
 }
 
 fn describe_pass(PassSummary { quoted, others, idle, untimed, skipped_checks, undecided }: &PassSummary<'_>) -> String {

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::alerts::describe_gap;
 use super::preflight::describe_preflight;
-use crate::analysis::assess::alerts::is_unattributed;
-use crate::common::{MemberName, format};
+use crate::analysis::assess::alert_coverage::AlertCoverage;
+use crate::analysis::assess::alerts::{is_unattributed, list_matching};
+use crate::common::{MemberName, Timestamp, format};
 use crate::gate::{AlertRule, Evidence, Gate, PreflightOutcome, PreflightResult, QueryRanges};
 use crate::model::{Inputs, Run, Step};
 
@@ -21,6 +23,7 @@ pub(crate) fn gate_warnings(run: &Run, inputs: &Inputs) -> Vec<String> {
         warnings.extend(gate.alerts.iter().flat_map(|rule| alert_warnings(rule, inputs)));
         // Two alert rules without a watchdog have the same warning.
         warnings.dedup();
+        warnings.extend(unread_alerts_warning(run, gate, inputs));
         warnings.extend(range_warning(run, gate));
     }
     warnings.extend(no_series_warnings(run, &inputs.evidence));
@@ -30,13 +33,20 @@ pub(crate) fn gate_warnings(run: &Run, inputs: &Inputs) -> Vec<String> {
 /// Returns the reasons why the gate could pass although an alert fires.
 fn alert_warnings(rule: &AlertRule, inputs: &Inputs) -> Vec<String> {
     let label = &rule.cluster_label;
-    let unattributed = inputs.alerts.values().find(|alert| is_unattributed(rule, alert, inputs)).map(|alert| {
+    let unattributed = list_matching(rule, inputs).find(|alert| is_unattributed(rule, alert, inputs)).map(|alert| {
             let name = alert.name();
             format!("Alert {name} matches but cannot fail the gate: its label {label} names no MemberCluster. Check spec.analysis.alerts.clusterLabel.")
         });
     let unverified =
-        "The alert gate also passes if no alert can reach the controller. Set spec.analysis.alerts.watchdog.";
+        "The alert gate also passes if Prometheus sends no alerts to Alertmanager. Set spec.analysis.alerts.watchdog.";
     unattributed.into_iter().chain(rule.watchdog.is_none().then(|| unverified.to_owned())).collect()
+}
+
+/// Returns a warning while a pause runs and Alertmanager cannot be read. At its end, that becomes a hold.
+fn unread_alerts_warning(run: &Run, gate: &Gate, inputs: &Inputs) -> Option<String> {
+    run.phase.ends_at().filter(|ends_at| *ends_at > inputs.now)?;
+    let gap = AlertCoverage::of(&gate.alerts, inputs).find_gap(&[], Timestamp::MIN)?;
+    gap.verdict().map(|_| format!("Alerts may be missed: {}.", describe_gap(&gap).text_with_remedy()))
 }
 
 /// Returns a warning if a default query cannot pass in time, such as one that reads `[10m]` in a pause of one minute

@@ -1,6 +1,6 @@
 //! The sentences about a run that has succeeded: its rollback window and its catch-ups.
 
-use super::alerts::{NO_ALERT_FIRES, describe_doubt, describe_missing_watchdog};
+use super::alerts::{NO_ALERT_FIRES, describe_doubt, describe_gap};
 use super::hold::describe_hold;
 use super::report::describe_failure;
 use super::series::{describe_latest, describe_series};
@@ -54,6 +54,6 @@ pub(crate) fn describe_catch_up_hold(hold: &CatchUpHold<'_>) -> String {
         CatchUpHold::Failed(failure) => describe_failure(failure),
         CatchUpHold::Finding(series) => describe_latest(series),
         CatchUpHold::Overdue(series) => describe_series(series),
-        CatchUpHold::MissingWatchdog(missing) => describe_missing_watchdog(missing),
+        CatchUpHold::AlertGap(gap) => describe_gap(gap).text_with_remedy(),
     }
 }

@@ -8,7 +8,6 @@ use crate::analysis::probe::preflight_check::{BaselineProbe, CheckedMetric, Data
 use crate::analysis::probe::request::MeasurementRequest;
 use crate::analysis::series::timing::TWO_SCRAPES;
 use crate::common::Timestamp;
-use crate::gate::alerts::MissingWatchdog;
 use crate::gate::evidence::data_end::MAX_LAG;
 use crate::gate::queries::mismatch::{ExpectedSeries, Mismatch};
 use crate::gate::{PreflightOutcome, Query, SeriesName, SourceLabels};
@@ -26,7 +25,6 @@ pub(crate) enum QueryStatus<'a> {
     Passed,
     /// These queries have returned no series.
     NoSeries(Vec<EmptyQuery<'a>>),
-    MissingWatchdog(&'a MissingWatchdog),
     /// The source has not answered a query, for this reason.
     Unavailable(CheckedQuery<'a>, &'a str),
     /// Every measurement would be inconclusive, because a query returns this many series instead of one.
@@ -54,7 +52,7 @@ impl<'a> QueryStatus<'a> {
         match self {
             Self::Passed => PreflightOutcome::Passed,
             Self::NoSeries(_) => PreflightOutcome::NoSeries,
-            Self::MissingWatchdog(_) | Self::Unavailable(..) => PreflightOutcome::Unreachable,
+            Self::Unavailable(..) => PreflightOutcome::Unreachable,
             Self::SeveralSeries(..) | Self::Rejected(..) => PreflightOutcome::Rejected,
         }
     }
@@ -62,7 +60,7 @@ impl<'a> QueryStatus<'a> {
     /// Returns the first query with this status, unless it is the call of a check.
     pub fn query(&self) -> Option<&'a Query> {
         let checked = match self {
-            Self::Passed | Self::MissingWatchdog(_) => return None,
+            Self::Passed => return None,
             Self::NoSeries(empty) => empty.first()?.checked,
             Self::Unavailable(checked, _) | Self::SeveralSeries(checked, _) | Self::Rejected(checked, _) => *checked,
         };
@@ -80,7 +78,7 @@ pub(crate) fn read_preflight<'a>(
 ) -> PreflightReading<'a> {
     let answered: Vec<Answered<'_>> =
         check.series.iter().map(|series| (series, Results::take(&series.names, &mut results))).collect();
-    let status = if check.is_awaited { find_status(check, &answered, &request.queries) } else { QueryStatus::Passed };
+    let status = if check.is_awaited { find_status(&answered, &request.queries) } else { QueryStatus::Passed };
     let lacks_series = check.is_awaited && lacks_series(&answered);
     let mut baselines = Vec::new();
     for &(series, results) in &answered {
@@ -116,7 +114,7 @@ fn is_awaited(name: QueryName) -> bool {
 }
 
 /// Returns the worst status. A failure holds the run, so only the first is reported.
-fn find_status<'a>(check: &'a PreflightCheck, answered: &[Answered<'a>], queries: &'a [Query]) -> QueryStatus<'a> {
+fn find_status<'a>(answered: &[Answered<'a>], queries: &'a [Query]) -> QueryStatus<'a> {
     let mut unavailable = None;
     let mut empty = Vec::new();
     let named = answered.iter().flat_map(|&(series, results)| results.iter().map(move |one| (series, results, one)));
@@ -140,8 +138,7 @@ fn find_status<'a>(check: &'a PreflightCheck, answered: &[Answered<'a>], queries
             _ => {}
         }
     }
-    let unreachable = unavailable.or(check.missing_watchdog.as_ref().map(QueryStatus::MissingWatchdog));
-    unreachable.unwrap_or(if empty.is_empty() { QueryStatus::Passed } else { QueryStatus::NoSeries(empty) })
+    unavailable.unwrap_or(if empty.is_empty() { QueryStatus::Passed } else { QueryStatus::NoSeries(empty) })
 }
 
 /// Returns whether an empty result is worth a warning. If the web server of a chart has series, its worker needs none.

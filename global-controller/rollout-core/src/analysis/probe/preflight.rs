@@ -13,7 +13,7 @@ use super::request::{DueMeasurements, MeasurementRequest, RequestPurpose};
 use super::trusted_state::TrustedState;
 use crate::analysis::series::rates::list_rate_series_in;
 use crate::common::{MemberName, TimeDelta, Timestamp};
-use crate::gate::{AlertRule, DataEnd, FactKey, Gate, GateId, Metric, PreflightKey, PreflightResult};
+use crate::gate::{DataEnd, FactKey, Gate, GateId, Metric, PreflightKey, PreflightResult};
 use crate::model::placeholders::QueryScope;
 use crate::model::{Inputs, RolloutState, Run};
 use crate::progress::category::Category;
@@ -68,8 +68,7 @@ impl<'a> Preflight<'a> {
     /// Returns the preflight of a run, or `None` if it needs none. A catch-up only takes baselines.
     pub fn of(run: &'a Run, state: &'a RolloutState, inputs: &'a Inputs) -> Option<Self> {
         let gate = run.gating.gate.as_ref()?;
-        let has_source = !gate.metrics.is_empty() || gate.alerts.iter().any(|rule| rule.watchdog.is_some());
-        if !run.is_progressing() || !has_source {
+        if !run.is_progressing() || gate.metrics.is_empty() {
             return None;
         }
         let is_awaited = run.measures_from(run.step);
@@ -84,23 +83,12 @@ impl<'a> Preflight<'a> {
         Self { run, gate, is_awaited: false, state, inputs }
     }
 
-    /// Returns the alert rules that the update will wait for.
-    fn alerts(&self) -> &'a [AlertRule] {
-        if self.is_awaited { &self.gate.alerts } else { &[] }
-    }
-
     pub(crate) fn is_needed(&self, member: &MemberName) -> bool {
         // The promotion of a pod canary keeps the baselines from before the canary.
         if self.state.phase_in(self.run, member).is_assigned() {
             return false;
         }
         self.is_awaited || self.metrics(member).next().is_some()
-    }
-
-    /// Returns the members that a decision could update now.
-    pub fn upcoming_members<'t>(&self, view: RunView<'t>) -> impl Iterator<Item = &'t MemberName> + use<'t> {
-        // One decision assigns no more members than this.
-        self.next_members(view, self.run.stage().concurrency_limit().min(self.inputs.batch_size + 1))
     }
 
     /// Adds the preflights that are due. They cover twice as many members as can be updated at once, so that a member
@@ -123,34 +111,21 @@ impl<'a> Preflight<'a> {
             }
             self.result(name).map_or(Some(now), |last| can_update.then(|| repeat_at(last)))
         };
-        let Some(at) = self.next_members(view, concurrency).filter_map(due_at).min() else { return };
+        let Some(at) = next_members(view, concurrency).filter_map(due_at).min() else { return };
         if at <= now {
             // With a slow source, one half of the members would otherwise expire while the other is refreshed, without end.
             let has_expired = at + (VALID_FOR - REFRESH_INTERVAL) <= now;
             let is_due = |name: &&MemberName| due_at(name).is_some_and(|at| has_expired || at <= now);
-            let members = self.next_members(view, 2 * concurrency).filter(is_due);
+            let members = next_members(view, 2 * concurrency).filter(is_due);
             // The search for a workload's metrics is long, so the first members do it for the others.
             let is_first_round =
-                view.total().assigned == 0 && self.next_members(view, 1).all(|name| self.result(name).is_none());
+                view.total().assigned == 0 && next_members(view, 1).all(|name| self.result(name).is_none());
             let limit = if is_first_round { MAX_SEARCHED } else { usize::MAX };
             due.requests.extend(members.take(limit).filter_map(|name| self.request(name)));
             due.obsolete.retain(|key| !matches!(key, FactKey::Preflight(PreflightKey { unchanged_in: None, .. })));
         }
         let next_at = if at <= now { now + RETRY_DELAY } else { at };
         due.wake_at(next_at);
-    }
-
-    /// Returns the `count` members that are updated next. Before the first change, and if failure domains decide the
-    /// order, these are all waiting members.
-    fn next_members<'t>(&self, view: RunView<'t>, count: usize) -> impl Iterator<Item = &'t MemberName> + use<'t> {
-        let order = self.run.pipeline.order.as_ref();
-        let counts = view.stage(self.run.stage_index);
-        let is_first_change = counts.assigned + counts.failed == 0;
-        let needs_all = is_first_change || order.is_some_and(|order| order.max_per_domain.is_some());
-        let max_observing = if is_first_change { usize::MAX } else { 0 };
-        let observing = view.in_stage(self.run.stage_index, Category::Observing).take(max_observing);
-        let limit = if needs_all { usize::MAX } else { count };
-        view.in_stage(self.run.stage_index, Category::Ready).chain(observing).take(limit)
     }
 
     /// Returns the member's result, if it is for the member's current queries.
@@ -202,8 +177,6 @@ impl<'a> Preflight<'a> {
     /// Identifies the sources and the queries of a member, regardless of what a preflight discovers. Returns `None` if a
     /// placeholder has no value.
     fn hash(&self, member: &MemberName) -> Option<String> {
-        let watchdogs: Vec<_> =
-            self.alerts().iter().filter_map(|rule| Some((&rule.cluster_label, rule.watchdog.as_ref()?))).collect();
         let mut metrics = Vec::new();
         for metric in self.metrics(member) {
             let queries = self.run.render_metric(metric, self.scope(metric, member), self.inputs).ok()?;
@@ -211,7 +184,7 @@ impl<'a> Preflight<'a> {
             metrics.push((&metric.source.name, texts));
         }
         // Serializing plain data cannot fail.
-        Some(short_sha256(&serde_json::to_string(&(watchdogs, metrics)).unwrap_or_default()))
+        Some(short_sha256(&serde_json::to_string(&metrics).unwrap_or_default()))
     }
 
     /// Returns the request for a member's preflight, or `None` if a placeholder has no value.
@@ -235,8 +208,6 @@ impl<'a> Preflight<'a> {
     fn build_request(&self, key: PreflightKey, trusted: TrustedState, at: Timestamp) -> Option<MeasurementRequest> {
         let Self { run, gate, is_awaited, state, inputs } = *self;
         let member = &key.member.clone();
-        let find_missing = |rule: &AlertRule| rule.missing_watchdog([member].into_iter(), &inputs.alerts, inputs.now);
-        let missing_watchdog = self.alerts().iter().find_map(find_missing);
         let mut builder = RequestBuilder {
             run,
             gate,
@@ -245,7 +216,7 @@ impl<'a> Preflight<'a> {
             previous: inputs.evidence.preflights.get(&key),
             trusted,
             at,
-            check: PreflightCheck { key, hash: self.hash(member)?, is_awaited, missing_watchdog, series: Vec::new() },
+            check: PreflightCheck { key, hash: self.hash(member)?, is_awaited, series: Vec::new() },
             queries: Vec::new(),
             data_checks: Vec::new(),
         };
@@ -256,6 +227,26 @@ impl<'a> Preflight<'a> {
         let request = MeasurementRequest::new(run, self.gate_id(), RequestPurpose::Preflight(Box::new(check)), at);
         Some(MeasurementRequest { queries, data_checks, window_seconds: WINDOW_SECONDS, ..request })
     }
+}
+
+/// Returns the members that a decision could update now.
+pub(crate) fn upcoming_members(view: RunView<'_>) -> impl Iterator<Item = &MemberName> {
+    // One decision assigns no more members than this.
+    next_members(view, view.run.stage().concurrency_limit().min(view.rollout.inputs.batch_size + 1))
+}
+
+/// Returns the `count` members that are updated next. Before the first change, and if failure domains decide the
+/// order, these are all waiting members.
+fn next_members(view: RunView<'_>, count: usize) -> impl Iterator<Item = &MemberName> {
+    let stage = view.run.stage_index;
+    let order = view.run.pipeline.order.as_ref();
+    let counts = view.stage(stage);
+    let is_first_change = counts.assigned + counts.failed == 0;
+    let needs_all = is_first_change || order.is_some_and(|order| order.max_per_domain.is_some());
+    let max_observing = if is_first_change { usize::MAX } else { 0 };
+    let observing = view.in_stage(stage, Category::Observing).take(max_observing);
+    let limit = if needs_all { usize::MAX } else { count };
+    view.in_stage(stage, Category::Ready).chain(observing).take(limit)
 }
 
 /// Returns the time at which a preflight is repeated.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::names::QueryName;
 use crate::common::{MemberMap, MemberName};
-use crate::gate::alerts::MissingWatchdog;
 use crate::gate::{Baseline, Condition, Instrumentation, Metric, PreflightKey, RateLimits, SeriesName, SourceLabels};
 use crate::model::MemberInfo;
 
@@ -21,7 +20,6 @@ pub(crate) struct PreflightCheck {
     pub hash: String,
     /// Whether a pause or soak follows the update. Otherwise the preflight only takes baselines, and its errors hold no member.
     pub is_awaited: bool,
-    pub missing_watchdog: Option<MissingWatchdog>,
     /// The queries of the request are those of each series in turn.
     pub series: Vec<CheckedMetric>,
 }

@@ -16,7 +16,7 @@ pub enum PreflightOutcome {
     Passed,
     /// A query has returned no series. The revision may add them.
     NoSeries,
-    /// The source is unreachable, or the watchdog alert is overdue.
+    /// The source is unreachable.
     Unreachable,
     /// The source has rejected a query, or the gate could not evaluate its result.
     Rejected,

@@ -8,6 +8,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::payloads::PayloadReader;
 use crate::analysis::Measurer;
+use crate::analysis::alerts::Alertmanagers;
 use crate::cache::hub::artifacts::ArtifactPuller;
 use crate::common::fair_pool::FairPool;
 use crate::context::Context;
@@ -23,6 +24,7 @@ const MAX_PAYLOAD_READS: usize = 4;
 pub(super) struct Planner {
     pub replica_id: String,
     pub measurer: Arc<Measurer>,
+    pub alertmanagers: Arc<Alertmanagers>,
     pub preflight_permits: Arc<Semaphore>,
     /// Parses and validates requests. Separate from the pool that validates the hub's rollouts, which must not wait.
     pub pool: Arc<FairPool>,
@@ -37,6 +39,7 @@ impl Planner {
         Self {
             replica_id: context.id.clone(),
             measurer: context.measurer(),
+            alertmanagers: Arc::clone(&context.alertmanagers),
             preflight_permits: Arc::new(Semaphore::new(MAX_PREFLIGHTS)),
             pool: Arc::default(),
             puller: Arc::clone(&context.artifacts),
