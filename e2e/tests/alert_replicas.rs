@@ -85,6 +85,7 @@ impl Replica {
         let port = Port::reserve().unwrap();
         let address = format!("127.0.0.1:{}", port.number());
         let launch = Launch::new(assets.path(Tool::Prometheus))
+            .args(["--config.file", "prometheus.yml", "--storage.tsdb.path", "data"])
             .args(["--web.listen-address", &address, "--rules.alert.resend-delay", "10s"])
             .dir(home);
         let ready = Readiness::Http { url: format!("http://{address}/-/ready"), ca: None };
@@ -249,7 +250,8 @@ async fn grouped_silenced_and_inhibited_alerts_count_until_they_end() {
         stack.release(run, LONG_PAUSE).await;
         stack.set_faults(&[("NodeDown", WEST), (alert, CANARY)]);
         stack.assert_rolled_back_by(run, alert).await;
-        let muted = stack.alertmanager().part().get("/api/v2/alerts?active=false").await.unwrap().text().await.unwrap();
+        let url = format!("{}/api/v2/alerts?active=false", stack.alertmanager().url());
+        let muted = reqwest::get(url).await.unwrap().text().await.unwrap();
         assert_contains_all(&muted, &[alert]);
     }
 
