@@ -185,21 +185,22 @@ pub(crate) fn check_automation(app: &Value) -> Result<(), Obstacle> {
     }
 }
 
-/// Checks that at least one consumer deploys every revision of a source.
+/// Checks that a source has an active consumer, and that each of those deploys every revision.
 fn check_consumers(source: &Value, consumers: &[Value]) -> Result<(), Obstacle> {
-    let mut obstacle = Obstacle::NoConsumer;
-    for consumer in flux::list_deployers(source, consumers) {
-        let name = format_name(consumer);
+    let (suspended, active): (Vec<&Value>, Vec<&Value>) =
+        flux::list_deployers(source, consumers).partition(|consumer| consumer["spec"]["suspend"] == true);
+    if active.is_empty() {
+        return Err(suspended
+            .first()
+            .map_or(Obstacle::NoConsumer, |one| Obstacle::SuspendedConsumer(format_name(one))));
+    }
+    for consumer in active {
         let chart = flux::find_chart(consumer, source, consumers);
-        if consumer["spec"]["suspend"] == true {
-            obstacle = Obstacle::SuspendedConsumer(name);
-        } else if chart.is_some_and(|chart| chart["spec"]["reconcileStrategy"] != "Revision") {
-            obstacle = Obstacle::ChartVersionStrategy(name);
-        } else {
-            return Ok(());
+        if chart.is_some_and(|chart| chart["spec"]["reconcileStrategy"] != "Revision") {
+            return Err(Obstacle::ChartVersionStrategy(format_name(consumer)));
         }
     }
-    Err(obstacle)
+    Ok(())
 }
 
 fn format_name(object: &Value) -> String {

@@ -125,9 +125,12 @@ fn rule_13_source_needs_a_consumer_that_deploys_each_revision() {
         (vec![], Err(Obstacle::NoConsumer)),
         (vec![chart("Revision")], Err(Obstacle::NoConsumer)),
         (vec![suspended.clone()], Err(Obstacle::SuspendedConsumer("Kustomization shop/web".to_owned()))),
-        (vec![suspended, active], Ok(())),
+        (vec![suspended, active.clone()], Ok(())),
         (vec![chart("Revision"), release.clone()], Ok(())),
-        (vec![chart("ChartVersion"), release], Err(Obstacle::ChartVersionStrategy("HelmRelease shop/web".to_owned()))),
+        (
+            vec![active, chart("ChartVersion"), release],
+            Err(Obstacle::ChartVersionStrategy("HelmRelease shop/web".to_owned())),
+        ),
     ] {
         assert_eq!(check_consumers(&object("GitRepository", ""), &consumers), expected, "{consumers:?}");
     }

@@ -269,11 +269,12 @@ impl Assignment {
         self.workload_records()?.unready_objects.iter().find(|record| record.object == object.key())
     }
 
-    /// Returns true once the update has been healthy, or while the rollback is.
+    /// Returns true once the update or the rollback has been healthy.
     pub fn is_confirmed(&self) -> bool {
         match self.effective_intent() {
             Intent::Apply => self.healthy_at().is_some(),
-            _ => self.reported_outcome() == Some(ReportOutcome::Healthy),
+            // The hub stops the repair of drift once a rollback is complete.
+            _ => self.reported_outcome() == Some(ReportOutcome::Healthy) || self.spec.on_drift == crds::OnDrift::Report,
         }
     }
 

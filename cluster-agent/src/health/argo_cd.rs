@@ -7,7 +7,7 @@ mod faults;
 mod operation;
 mod source;
 
-use crds::UnreadyObject;
+use crds::{ObjectRef, UnreadyObject};
 use serde_json::Value;
 
 pub use self::faults::{Fault, list_faults};
@@ -19,6 +19,8 @@ use crate::cluster::json_object::JsonObject as _;
 
 /// The maximum number of faults that a message names.
 const MAX_LISTED: usize = 3;
+/// The API groups of the workloads that the agent checks, and of the kinds that Argo CD never reports as `Degraded`.
+const CHECKABLE_GROUPS: [&str; 4] = ["apps", "", "networking.k8s.io", "rbac.authorization.k8s.io"];
 /// Parts of the message of a sync that waits for a person or for a time.
 const WAITING_SYNCS: [&str; 2] = ["blocked by sync window", "waiting for pruning confirmation"];
 
@@ -35,7 +37,9 @@ pub struct Expectation<'a> {
 
 impl Expectation<'_> {
     fn needs_sync(&self, app: &Value) -> bool {
-        self.is_unconfirmed && is_automated(app)
+        let has_nothing_to_restore =
+            self.is_rollback && operation::was_canceled(app) && app["status"]["sync"]["status"] == "Synced";
+        self.is_unconfirmed && is_automated(app) && !has_nothing_to_restore
     }
 }
 
@@ -69,7 +73,7 @@ pub fn assess(app: &Value, expected: Expectation<'_>) -> Verdict {
     }
     let unhealthy = faults::list_unhealthy(app);
     let hides_workloads = faults::hides_health(app);
-    let can_excuse = !(hides_workloads && has_hidden_workloads(app));
+    let can_excuse = !(hides_workloads && has_hidden_objects(app, &unhealthy));
     let all = faults::list_out_of_sync(app, last).into_iter().chain(unhealthy);
     let (old, new): (Vec<Fault>, Vec<Fault>) = all.partition(|fault| can_excuse && fault.is_in(expected.before));
     if !new.is_empty() {
@@ -189,10 +193,15 @@ fn describe_faults(app: &Value, faults: &[Fault], has_old_faults: bool) -> Readi
     Readiness::InProgress(format!("sync status is {sync}, health is {health}: {detail}"))
 }
 
-/// Returns true unless the agent can check the health of all workloads by itself.
-fn has_hidden_workloads(app: &Value) -> bool {
-    let mut objects = items_at(app, "/status/resources").map(faults::to_object);
-    is_for_other_cluster(app) || objects.any(|object| object.serves_requests() && object.group() != "apps")
+/// Returns true if an object other than the `unhealthy` ones could fail, and the agent could not find out by itself.
+fn has_hidden_objects(app: &Value, unhealthy: &[Fault]) -> bool {
+    let health = string_at(app, "/status/health/status");
+    let is_hidden = |object: ObjectRef| {
+        let is_known = CHECKABLE_GROUPS.contains(&object.group()) && object.kind != "Pod";
+        !is_known && !unhealthy.contains(&Fault::of_health(&object, health))
+    };
+    let objects = items_at(app, "/status/resources").filter(|resource| resource["hook"] != true);
+    is_for_other_cluster(app) || objects.map(faults::to_object).any(is_hidden)
 }
 
 /// Returns true if a resource has paused in the middle of its update. Its health may be missing, because Argo CD can store

@@ -184,12 +184,12 @@ pub(crate) fn list_deployers<'a>(source: &'a Value, consumers: &'a [Value]) -> i
 
 /// Assesses a source that waits for none of its consumers, which is also true if they are suspended or deleted.
 pub(super) fn require_consumer(source: &Value, consumers: &[Value]) -> Readiness {
-    if list_deployers(source, consumers).any(|consumer| has_attempted(consumer, source, consumers) == Some(true)) {
+    if list_deployers(source, consumers).any(|consumer| consumer["spec"]["suspend"] != true) {
         return Readiness::Ready;
     }
     let revision = string_at(source, "/status/artifact/revision");
     Readiness::Held(format!(
-        "no Kustomization or HelmRelease has applied {revision}; resume or restore the source's consumer"
+        "no Kustomization or HelmRelease is deploying {revision}; resume or restore the source's consumer"
     ))
 }
 

@@ -157,9 +157,11 @@ impl<'a> App<'a> {
         self.patch("appproject/default", &json!({"spec": {"syncWindows": [window]}})).await;
         self.roll_out("v2").await;
         wait_for_hold(self.playground, self.name, "UpdateBlocked", "blocked by sync window").await;
-        self.assert_runs("v1").await;
+        self.playground.plugin().ok(&["abort", self.name, "--reason=test"]).await.unwrap();
+        self.expect_rollback(1, "v1").await;
         self.patch("appproject/default", &json!({"spec": {"syncWindows": null}})).await;
-        self.expect_success(1, "v2").await;
+        self.playground.plugin().ok(&["retry", self.name, "--reason=test"]).await.unwrap();
+        self.expect_success(2, "v2").await;
     }
 
     async fn failed_cron_job_is_excused(self) {

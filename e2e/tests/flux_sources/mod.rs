@@ -138,7 +138,8 @@ impl<'a> App<'a> {
         let get = ["get", "gitrepository", "-n", "shop", self.name, "-o=jsonpath={.spec.ref.tag}"];
         wait_for_output(&member_kubectl(self.playground, EAST), &get, "2.0.0").await;
         self.patch("kustomization", json!({"suspend": true})).await;
-        wait_for_hold(self.playground, self.name, "UpdateBlocked", "no Kustomization or HelmRelease has applied").await;
+        wait_for_hold(self.playground, self.name, "UpdateBlocked", "no Kustomization or HelmRelease is deploying")
+            .await;
         self.patch("kustomization", json!({"suspend": false, "dependsOn": null})).await;
         self.expect_success().await;
     }

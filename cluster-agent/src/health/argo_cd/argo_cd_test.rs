@@ -53,7 +53,9 @@ fn rule_19_only_a_succeeded_sync_of_the_revision_confirms_an_update() {
         assert_eq!(is_ready(&application("v2", phase), UPDATE), phase == "Succeeded", "{phase}");
         assert!(!is_ready(&application("v1", phase), UPDATE), "{phase}");
     }
-    for request in [json!({"dryRun": true}), json!({"resources": [{"kind": "Service"}]})] {
+    for request in
+        [json!({"dryRun": true}), json!({"syncStrategy": {"apply": {}}}), json!({"resources": [{"kind": "Service"}]})]
+    {
         let mut app = application("v2", "Succeeded");
         app["status"]["operationState"]["operation"]["sync"] = request;
         assert!(!is_ready(&app, UPDATE), "{app}");
@@ -107,7 +109,7 @@ fn rule_19_sync_of_another_source_is_terminated() {
 #[test]
 fn rule_19_agent_requests_one_sync_that_argo_cd_would_skip() {
     let mut app = find_next_operation(&application("v1", "Failed"), UPDATE).unwrap();
-    assert_eq!(app["operation"]["sync"], json!({"prune": false, "revision": "v2"}));
+    assert_eq!(app["operation"]["sync"], json!({"prune": false, "revision": "v2", "source": source("v2")}));
     assert_eq!(find_next_operation(&app, UPDATE), None);
     let operation = app.as_object_mut().unwrap().remove("operation");
     app["status"]["operationState"] =
@@ -123,6 +125,26 @@ fn rule_19_agent_requests_one_sync_that_argo_cd_would_skip() {
     emptied["spec"]["syncPolicy"]["automated"]["prune"] = true.into();
     emptied["status"]["resources"][0]["requiresPruning"] = true.into();
     assert_eq!(find_next_operation(&emptied, UPDATE), None, "Argo CD does not prune everything without allowEmpty");
+}
+
+#[test]
+fn rule_19_commit_that_changes_no_object_needs_no_further_sync() {
+    let mut app = application("v2", "Succeeded");
+    app["status"]["sync"]["revision"] = "a later commit".into();
+    assert!(is_ready(&app, UPDATE));
+    assert_eq!(find_next_operation(&app, UPDATE), None);
+}
+
+#[test]
+fn rule_19_sync_that_never_began_needs_no_rollback_and_does_not_fail_a_retry() {
+    let cancel = |tag| {
+        let mut app = application(tag, "Failed");
+        app["status"]["operationState"]["message"] = "Operation terminated".into();
+        app
+    };
+    assert!(is_ready(&cancel("v3"), ROLLBACK));
+    assert_eq!(find_next_operation(&cancel("v3"), ROLLBACK), None);
+    assert!(find_next_operation(&cancel("v2"), UPDATE).is_some());
 }
 
 #[test]
@@ -172,7 +194,10 @@ fn rule_86_old_fault_that_hides_the_workloads_is_excused_only_if_the_agent_sees_
     app["spec"]["destination"]["name"] = "in-cluster".into();
     let excused = Some("CronJob shop/report is Degraded".to_owned());
     assert_eq!(assess(&app, expected), Verdict { readiness: Readiness::Ready, excused, hides_workloads: true });
-    assert!(!is_ready(&with_resource(app, "argoproj.io", "Rollout", &json!({})), expected));
+    for (group, kind, is_excused) in [("", "Service", true), ("argoproj.io", "Rollout", false), ("batch", "Job", false)]
+    {
+        assert_eq!(is_ready(&with_resource(app.clone(), group, kind, &json!({})), expected), is_excused, "{kind}");
+    }
 }
 
 #[test]

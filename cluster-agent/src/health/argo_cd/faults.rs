@@ -20,7 +20,7 @@ impl Fault {
         Self { text, is_comparable: true }
     }
 
-    fn of_health(object: &ObjectRef, health: &str) -> Self {
+    pub(super) fn of_health(object: &ObjectRef, health: &str) -> Self {
         Self { text: format!("{object} is {health}"), is_comparable: !object.serves_requests() }
     }
 

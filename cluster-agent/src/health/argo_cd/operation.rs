@@ -3,7 +3,7 @@
 use crds::short_sha256;
 use serde_json::{Value, json};
 
-use super::source::is_source_of;
+use super::source::{is_multi_source, is_source_of};
 use crate::health::readiness::{items_at, string_at};
 
 /// The name of the `info` entry in an operation that the agent has requested.
@@ -29,8 +29,7 @@ impl LastSync {
         let is_running = matches!(string_at(state, "/phase"), "Running" | "Terminating");
         let is_waiting = !is_running && app["operation"].is_object();
         let operation = if is_waiting { &app["operation"] } else { &state["operation"] };
-        let request = &operation["sync"];
-        let target = state.get("syncResult").filter(|_| !is_waiting).unwrap_or(request);
+        let target = state.get("syncResult").filter(|_| !is_waiting).unwrap_or(&operation["sync"]);
         // Whatever Argo CD records, the agent requests only one sync of a revision.
         let is_own = items_at(operation, "/info").any(|entry| *entry == build_info(app));
         let has_source = is_own || is_source_of(app, target);
@@ -42,15 +41,31 @@ impl LastSync {
                 (true, false) => Self::Running,
             };
         }
-        // A sync of selected resources runs no hooks.
-        let is_partial = request["dryRun"] == true || (request["resources"].is_array() && !is_self_heal(operation));
+        // A branch can move on without a change to the objects, as in a repository that many Applications share.
+        let has_only_moved =
+            has_source && app["status"]["sync"]["status"] == "Synced" && app["spec"]["sourceHydrator"].is_null();
         match string_at(state, "/phase") {
-            _ if !is_current || is_partial => Self::Unrelated,
+            _ if skips_hooks(operation) || was_canceled(app) => Self::Unrelated,
+            "Succeeded" if has_only_moved => Self::Succeeded,
+            _ if !is_current => Self::Unrelated,
             "Succeeded" => Self::Succeeded,
             "Failed" | "Error" => Self::Failed,
             _ => Self::Unrelated,
         }
     }
+}
+
+fn skips_hooks(operation: &Value) -> bool {
+    let request = &operation["sync"];
+    request["dryRun"] == true
+        || request["syncStrategy"]["apply"].is_object()
+        || (request["resources"].is_array() && !is_self_heal(operation))
+}
+
+/// Returns true if the last sync was terminated before its first task, as in a sync window.
+pub(super) fn was_canceled(app: &Value) -> bool {
+    let state = &app["status"]["operationState"];
+    state["message"] == "Operation terminated" && items_at(state, "/syncResult/resources").next().is_none()
 }
 
 /// Argo CD heals only a revision whose sync has succeeded.
@@ -109,6 +124,11 @@ pub(super) fn with_sync(app: &Value) -> Option<Value> {
         if let Some(value) = parent.get(field) {
             sync[field] = value.clone();
         }
+    }
+    // Without its source, the operation would combine this revision with the spec at the time that it starts.
+    let source = if is_multi_source(&app["spec"]) { "sources" } else { "source" };
+    if app["spec"]["sourceHydrator"].is_null() {
+        sync[source] = app["spec"][source].clone();
     }
     let retry = policy.get("retry").cloned().unwrap_or_else(|| json!({"limit": DEFAULT_RETRY_LIMIT}));
     let mut next = app.clone();

@@ -42,11 +42,14 @@ fn has_source(app: &Value, record: &Value, has_parameters: fn(&Value, &Value) ->
 
 /// Returns `sources`, or else `source`, as Argo CD chooses. A status has the unused field too, but empty.
 fn list_sources(parent: &Value) -> Vec<&Value> {
-    let sources: Vec<&Value> = items_at(parent, "/sources").collect();
-    if !sources.is_empty() {
-        return sources;
+    if is_multi_source(parent) {
+        return items_at(parent, "/sources").collect();
     }
     parent.get("source").into_iter().filter(|source| !string_at(source, "/repoURL").is_empty()).collect()
+}
+
+pub(super) fn is_multi_source(parent: &Value) -> bool {
+    items_at(parent, "/sources").next().is_some()
 }
 
 fn source_key(source: &Value) -> [&str; 4] {
