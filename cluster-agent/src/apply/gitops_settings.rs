@@ -166,7 +166,7 @@ impl Change<'_> {
             "OCIRepository" => "OCIRepository",
             _ => string_at(read_path(self.next, parent), "/sourceRef/kind"),
         };
-        // A whole manifest can have a version that nobody relies on.
+        // A whole manifest can have an unused version beside its chart.
         if is_set(&requested["version"]) && !is_set(&requested["chart"]) && !["", "HelmRepository"].contains(&kind) {
             return Err(Obstacle::VersionIgnored { kind: kind.to_owned(), field: format!("{parent}.version") });
         }

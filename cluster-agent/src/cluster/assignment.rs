@@ -23,7 +23,7 @@ use crate::common::packed::PackedJson;
 /// unknown to its CRD, or that a user edited the spec.
 const SPEC_HASH_ANNOTATION: &str = "rollout.example.com/spec-hash";
 /// The annotation with the first fence of the current rollout UID and revision. Anything applied under a lower fence
-/// belongs to another revision.
+/// belongs to another revision, or to an attempt that was rolled back.
 const REVISION_SINCE_ANNOTATION: &str = "rollout.example.com/revision-since";
 /// The maximum length of a status message in characters, as limited by the CRD schema.
 pub const MAX_MESSAGE_CHARS: usize = 1_024;
@@ -377,8 +377,12 @@ pub fn apply_body(assignment: &RolloutAssignment, current: Option<&RolloutAssign
     let same_revision = |current: &&RolloutAssignment| {
         current.spec.rollout.uid == spec.rollout.uid && current.spec.revision == spec.revision
     };
+    // What was healthy in a rollback is the previous state, which says nothing about a retry of the revision.
+    let is_retry = |current: &&RolloutAssignment| {
+        current.spec.intent == Intent::Rollback && matches!(spec.intent, Intent::Observe | Intent::Apply)
+    };
     let first_fence = current
-        .filter(same_revision)
+        .filter(|current| same_revision(current) && !is_retry(current))
         .and_then(|current| parse_revision_since(current.annotations()))
         .unwrap_or(spec.fence);
     let annotations =

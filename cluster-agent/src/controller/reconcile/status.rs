@@ -238,6 +238,18 @@ mod tests {
     }
 
     #[test]
+    fn rule_19_healthy_rollback_does_not_confirm_a_retry() {
+        let with_intent = |generation, intent| crds::RolloutAssignmentSpec { intent, ..assignment(generation).spec };
+        let mut object = accepted(&with_intent(5, crds::Intent::Rollback), None);
+        let healthy = assessment(ReportOutcome::Healthy, "");
+        object.status = next_status(&Assignment::from_object(&object), healthy, time_from_millis(0));
+        for (intent, expected) in [(crds::Intent::Rollback, true), (crds::Intent::Apply, false)] {
+            let next = Assignment::from_object(&accepted(&with_intent(6, intent), Some(&object)));
+            assert_eq!(next.healthy_at().is_some(), expected, "{intent:?}");
+        }
+    }
+
+    #[test]
     fn status_after_direct_report_has_higher_sequence() {
         let assignment = assignment(5);
         let reported_at = Timestamp::from_millisecond(1_800_000_000_000).unwrap();
