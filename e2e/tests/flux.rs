@@ -533,7 +533,11 @@ impl Flux {
             for tool in [Tool::SourceController, Tool::KustomizeController, Tool::HelmController] {
                 let ports = [0; 3].map(|_| Port::reserve().unwrap());
                 let [health, metrics, storage] = [0, 1, 2].map(|index| format!("127.0.0.1:{}", ports[index].number()));
+                // A controller that starts deletes the temporary directories that it finds, even those of another test.
+                let scratch = logs.join(format!("{cluster}-{}-tmp", tool.name()));
+                std::fs::create_dir_all(&scratch).unwrap();
                 let mut launch = Launch::new(assets.path(tool))
+                    .env("TMPDIR", &scratch.display().to_string())
                     .env("KUBECONFIG", &plane.kubeconfig().display().to_string())
                     .env("RUNTIME_NAMESPACE", "shop")
                     .args(["--health-addr", &health, "--metrics-addr", &metrics, "--concurrent=10"]);
