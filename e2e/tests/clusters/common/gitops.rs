@@ -64,7 +64,7 @@ pub async fn wait_for_hold(playground: &Playground, name: &str, reason: &str, te
     assert!(status.quarantined_revisions.is_empty(), "{status:#?}");
 }
 
-/// Returns the YAML document of the GitOps guide that starts with this comment.
+/// Returns the YAML document of `gitops.md` that starts with this comment.
 pub fn read_guide_snippet(comment: &str) -> Value {
     let page = std::fs::read_to_string(e2e::repository().join("docs/guides/gitops.md")).unwrap();
     let (_, rest) = page.split_once(&format!("\n# {comment}")).unwrap();
