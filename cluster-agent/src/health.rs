@@ -3,7 +3,6 @@
 //! This file derives a workload's [`Health`] from its status, without I/O. For a `DaemonSet`, the counts already
 //! exclude unusable nodes. The [`inspector`] reads the nodes, pods and Events that an assessment needs.
 
-pub mod argo_cd;
 pub mod baseline;
 pub mod builds;
 pub mod causes;
@@ -173,7 +172,7 @@ pub fn keeps_last_deployment(object: &Value) -> bool {
         return object["status"]["artifact"].is_object()
             && !readiness::readiness_of(object, None).is_ready_or_unchecked();
     }
-    argo_cd::keeps_last_sync(object)
+    readiness::argo_cd::keeps_last_sync(object)
 }
 
 #[cfg(test)]

@@ -7,10 +7,11 @@ use super::errors::{Error, SyncError};
 use super::{Applier, SyncContext};
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
+use crate::cluster::gitops::is_for_other_cluster;
 use crate::cluster::objects::{self, WriteMode};
-use crate::health::argo_cd::{self, Expectation};
-use crate::health::gitops::{SyncState, is_for_other_cluster, managed_workloads};
+use crate::health::gitops::{SyncState, managed_workloads};
 use crate::health::live_objects::LiveObject;
+use crate::health::readiness::argo_cd::{self, Expectation};
 use crate::health::readiness::{Readiness, is_status_stale};
 
 impl Applier {

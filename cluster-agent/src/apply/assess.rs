@@ -7,9 +7,9 @@ use super::Applier;
 use super::errors::Error;
 use crate::cluster::assignment::Assignment;
 use crate::cluster::discovery::Kind;
+use crate::cluster::gitops::is_for_other_cluster;
 use crate::cluster::{limits, objects};
 use crate::health::footprint::MAX_MANAGED_WORKLOADS;
-use crate::health::gitops::is_for_other_cluster;
 use crate::health::live_objects::LiveObject;
 
 impl Applier {

@@ -67,6 +67,14 @@ pub fn is_automated(app: &Value) -> bool {
     automated.is_object() && automated["enabled"] != false
 }
 
+/// Returns true if an Argo CD or Flux object deploys to another cluster.
+pub fn is_for_other_cluster(object: &Value) -> bool {
+    let destination = &object["spec"]["destination"];
+    let is_local = destination["server"].as_str().is_some_and(|url| url.starts_with("https://kubernetes.default.svc"))
+        || destination["name"] == "in-cluster";
+    object.pointer("/spec/kubeConfig").is_some() || (object["kind"] == "Application" && !is_local)
+}
+
 impl GitOpsOwner {
     /// Determines the owner of the object with this metadata.
     pub fn from_metadata(metadata: &ObjectMeta) -> Option<Self> {

@@ -13,10 +13,11 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::evidence::FailedPod;
-use super::gitops::{PendingSync, Visibility, is_for_other_cluster, managed_objects, to_workload};
+use super::gitops::{PendingSync, Visibility, managed_objects, to_workload};
 use super::progress::PodCounts;
 use super::readiness::{is_status_stale, items_at, string_at};
 use super::{has_outdated_pods, health};
+use crate::cluster::gitops::is_for_other_cluster;
 use crate::cluster::json_object::JsonObject as _;
 use crate::cluster::pods;
 use crate::cluster::workload::{Strategy, Workload};

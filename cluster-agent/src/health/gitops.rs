@@ -6,9 +6,10 @@ use crds::{AssignedWorkload, WorkloadKind, WorkloadRecords, short_sha256};
 use k8s_openapi::jiff::Timestamp;
 use serde_json::Value;
 
+use super::flux;
 use super::progress::PodCounts;
-use super::readiness::{condition, items_at, string_at};
-use super::{argo_cd, flux};
+use super::readiness::{argo_cd, condition, items_at, string_at};
+use crate::cluster::gitops::is_for_other_cluster;
 use crate::cluster::json_object::JsonObject as _;
 use crate::common::clock::now;
 
@@ -162,13 +163,6 @@ fn is_deployer(group: &str, kind: &str) -> bool {
             | ("kustomize.toolkit.fluxcd.io", "Kustomization")
             | ("helm.toolkit.fluxcd.io", "HelmRelease")
     )
-}
-
-/// Returns true if an Argo CD or Flux object deploys to another cluster.
-pub fn is_for_other_cluster(object: &Value) -> bool {
-    let is_local = string_at(object, "/spec/destination/server").starts_with("https://kubernetes.default.svc")
-        || string_at(object, "/spec/destination/name") == "in-cluster";
-    object.pointer("/spec/kubeConfig").is_some() || (object.kind() == "Application" && !is_local)
 }
 
 /// Returns the namespace, name, group and kind of each object of an Argo CD `Application` or in a Flux inventory.

@@ -3,9 +3,9 @@
 use crds::{ObjectRef, UnreadyObject, short_sha256};
 use serde_json::Value;
 
-use super::argo_cd::{self, Fault};
 use super::has_outdated_pods;
 use super::live_objects::LiveObject;
+use super::readiness::argo_cd::{self, Fault};
 use super::readiness::{Readiness, conditions, string_at};
 use crate::cluster::workload::Workload;
 

@@ -3,6 +3,7 @@
 //! `apps/v1` workloads use their [`Health`]. Other objects are checked against the standard kstatus conditions
 //! (sigs.k8s.io/cli-utils) and then against the rule for their kind.
 
+pub mod argo_cd;
 pub(super) mod rules;
 
 use serde_json::Value;

@@ -8,9 +8,8 @@ pub(crate) mod builtin;
 
 use serde_json::Value;
 
-use super::{Readiness, condition, conditions, integer_at, string_at};
+use super::{Readiness, argo_cd, condition, conditions, integer_at, string_at};
 use crate::cluster::json_object::JsonObject as _;
-use crate::health::argo_cd;
 
 /// The status that an object must report to be ready.
 #[derive(Clone, Copy)]

@@ -12,9 +12,8 @@ use serde_json::Value;
 
 pub use self::faults::{Fault, list_faults};
 use self::operation::LastSync;
-use super::gitops::is_for_other_cluster;
-use super::readiness::{Readiness, items_at, string_at};
-use crate::cluster::gitops::is_automated;
+use super::{Readiness, items_at, string_at};
+use crate::cluster::gitops::{is_automated, is_for_other_cluster};
 use crate::cluster::json_object::JsonObject as _;
 
 /// The maximum number of faults that a message names.
@@ -111,14 +110,14 @@ pub fn find_next_operation(app: &Value, expected: Expectation<'_>) -> Option<Val
 }
 
 /// Returns true for an Application that has been synced, and whose current source Argo CD has not resolved.
-pub(super) fn keeps_last_sync(object: &Value) -> bool {
+pub(crate) fn keeps_last_sync(object: &Value) -> bool {
     object.kind() == "Application"
         && object.pointer("/status/operationState").is_some()
         && (source::is_comparison_stale(object) || object["status"]["sync"]["status"] == "Unknown")
 }
 
 /// Returns true for an Application that has been synced, but not completely to its current source.
-pub(super) fn is_behind(app: &Value) -> bool {
+pub(crate) fn is_behind(app: &Value) -> bool {
     match LastSync::of(app) {
         _ if keeps_last_sync(app) => true,
         LastSync::Obsolete => true,
