@@ -200,7 +200,7 @@ async fn rule_19_status_of_earlier_helm_values_is_not_a_success(playground: &Pla
     kubectl.ok(&[&patch[..], &[compared]].concat()).await.unwrap();
     wait_for_unhealthy_canary(playground, name, "sync in progress").await;
     kubectl
-        .ok(&[&patch[..], &["{operation: null, status: {operationState: {phase: Succeeded}}}"]].concat())
+        .ok(&[&patch[..], &["operation: null\nstatus: {operationState: {phase: Succeeded}}"]].concat())
         .await
         .unwrap();
     wait_for_phase(playground, name, Phase::Succeeded).await;
