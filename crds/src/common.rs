@@ -5,5 +5,6 @@ pub(crate) mod copy_on_write;
 pub(crate) mod hash;
 pub(crate) mod names;
 pub(crate) mod parsed_size;
+pub(crate) mod retention;
 pub(crate) mod text;
 pub(crate) mod time;

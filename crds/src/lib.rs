@@ -40,6 +40,7 @@ pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};
 pub use common::names::*;
 pub use common::parsed_size::parsed_size;
+pub use common::retention::split_off_surplus;
 pub use common::text::{LOG_HINT, one_line, shorten_message, strip_log_hints, truncate_middle};
 pub use common::time::{Time, micro_time_from_millis, millis_from_time, time_from_millis};
 pub use crd::{all as custom_resource_definitions, for_hub as hub_crds, for_member as member_crd, should_replace_crd};
@@ -58,7 +59,8 @@ pub use protocol::report::{
 pub use protocol::request_outcome::RequestOutcome;
 pub use protocol::web_check::*;
 pub use v1alpha1::action::{
-    ActionKind, ActionOutcome, ActionTarget, RolloutAction, RolloutActionSpec, RolloutActionStatus,
+    ActionKind, ActionOutcome, ActionRecord, ActionTarget, ManualRejection, RolloutAction, RolloutActionSpec,
+    RolloutActionStatus,
 };
 pub use v1alpha1::analysis::{
     AlertGate, Analysis, AnalysisArgument, MeasuredFrom, MeasuredWorkload, MetricConvention, OnNoData,

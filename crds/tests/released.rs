@@ -28,7 +28,7 @@ const ACCEPTED_SINCE_FORMAT_1: [&str; 5] = [
 const COMPATIBLE_RULES: [&str; 3] = [
     "!has(oldSelf.manifests) || size(oldSelf.manifests) == 0 || has(self.artifact) || has(self.manifests)",
     "!has(oldSelf.artifact) || has(self.artifact) || has(self.manifests)",
-    "!has(self.spec.workload) || !has(oldSelf.status) || !has(oldSelf.status.retiredScopes)",
+    "!has(self.spec.workload) || !has(oldSelf.status) || !has(oldSelf.status.deployedScopes)",
 ];
 /// The parts of patterns and rules that accept durations in days. They do not affect a value without `d`.
 const DAY_CLAUSES: [&str; 6] = [

@@ -47,7 +47,7 @@ impl Registry {
 
     /// Publishes manifests, and returns the `spec.artifact` that declares their scopes.
     pub async fn push(&self, repository: &str, manifests: &[Manifest]) -> Result<Artifact> {
-        let Scopes { namespaces, kinds } = Scopes::from_manifests(manifests);
+        let Scopes { namespaces, kinds } = Scopes::for_artifact(manifests);
         Ok(Artifact { namespaces, kinds, ..self.push_layer(repository, oci_artifact::pack(manifests)?).await? })
     }
 

@@ -93,10 +93,7 @@ pub(crate) async fn list_consumers(client: &Client, source: &Value) -> Result<Ve
             // List items have no `apiVersion` or `kind`.
             object["apiVersion"] = resource.api_version.clone().into();
             object["kind"] = kind.into();
-            let is_consumer =
-                ["/spec/sourceRef", "/spec/chartRef"].iter().any(|at| references_source(&object, at, source))
-                    || find_chart(&object, source, &consumers).is_some()
-                    || is_nested_release(&object, &consumers);
+            let is_consumer = uses_artifact(&object, source, &consumers) || is_nested_release(&object, &consumers);
             is_consumer.then_some(object)
         };
         match list_mapped("list Flux source consumers", &api, ListParams::default(), OnOversized::Skip, summarize).await
@@ -124,7 +121,7 @@ pub(super) fn find_lag(consumer: &Value, source: &Value, consumers: &[Value]) ->
         _ => has_attempted,
     };
     // A suspended consumer intentionally applies nothing.
-    if consumer.pointer("/spec/suspend") == Some(&Value::Bool(true)) {
+    if is_suspended(consumer) {
         return None;
     }
     let readiness = readiness_of(consumer, None);
@@ -176,15 +173,47 @@ fn uses_chart(release: &Value, chart: &Value) -> bool {
 
 /// Lists the `consumers` that deploy the source's own artifact.
 pub(crate) fn list_deployers<'a>(source: &'a Value, consumers: &'a [Value]) -> impl Iterator<Item = &'a Value> {
-    consumers.iter().filter(move |consumer| {
-        let is_direct = ["/spec/sourceRef", "/spec/chartRef"].iter().any(|at| references_source(consumer, at, source));
-        consumer.kind() != "HelmChart" && (is_direct || find_chart(consumer, source, consumers).is_some())
+    consumers
+        .iter()
+        .filter(move |consumer| consumer.kind() != "HelmChart" && uses_artifact(consumer, source, consumers))
+}
+
+/// Returns true if an object references the source, or a chart among the `consumers` that does.
+fn uses_artifact(object: &Value, source: &Value, consumers: &[Value]) -> bool {
+    ["/spec/sourceRef", "/spec/chartRef"].iter().any(|at| references_source(object, at, source))
+        || find_chart(object, source, consumers).is_some()
+}
+
+fn is_suspended(consumer: &Value) -> bool {
+    consumer["spec"]["suspend"] == true
+}
+
+fn hash_identity(consumer: &Value) -> String {
+    crds::short_sha256(&format!("{} {}", consumer.kind(), qualified_name(consumer)))
+}
+
+/// Returns what identifies each consumer that is not suspended, for [`await_resumption`].
+pub(super) fn list_active(consumers: &[Value]) -> impl Iterator<Item = String> {
+    consumers.iter().filter(|consumer| !is_suspended(consumer)).map(hash_identity)
+}
+
+/// Holds a source for a consumer that was `active` before the update, and has been suspended with another artifact.
+pub(super) fn await_resumption(source: &Value, consumers: &[Value], active: &BTreeSet<String>) -> Readiness {
+    let revision = string_at(source, "/status/artifact/revision");
+    let is_left_behind = |consumer: &&Value| {
+        is_suspended(consumer)
+            && active.contains(&hash_identity(consumer))
+            && has_attempted(consumer, source, consumers) == Some(false)
+    };
+    consumers.iter().find(is_left_behind).map_or(Readiness::Ready, |consumer| {
+        let [kind, name] = [consumer.kind(), &qualified_name(consumer)].map(str::to_owned);
+        Readiness::Held(format!("consumer {kind} {name} was suspended before it applied {revision}; resume it"))
     })
 }
 
 /// Assesses a source that waits for none of its consumers, which is also true if they are suspended or deleted.
 pub(super) fn require_consumer(source: &Value, consumers: &[Value]) -> Readiness {
-    if list_deployers(source, consumers).any(|consumer| consumer["spec"]["suspend"] != true) {
+    if list_deployers(source, consumers).any(|consumer| !is_suspended(consumer)) {
         return Readiness::Ready;
     }
     let revision = string_at(source, "/status/artifact/revision");
@@ -388,6 +417,22 @@ mod tests {
             (["DependencyNotReady", "DependencyNotReady"], false),
         ] {
             assert_eq!(consumers_await_pods(&value(SOURCE), &reasons.map(consumer)), expected, "{reasons:?}");
+        }
+    }
+
+    #[test]
+    fn rule_19_consumer_that_was_suspended_during_the_run_holds_the_source() {
+        let consumer = |suspend: bool, revision: &str| {
+            let spec = json!({"suspend": suspend, "sourceRef": {"kind": "OCIRepository", "name": "shop"}});
+            [json!({"kind": "Kustomization", "metadata": {"namespace": "apps", "name": "a"}, "spec": spec,
+                    "status": {"lastAttemptedRevision": revision}})]
+        };
+        for (was_suspended, revision, is_held) in
+            [(false, "v3", true), (true, "v3", false), (false, "v2@sha256:bb", false)]
+        {
+            let active = list_active(&consumer(was_suspended, "")).collect();
+            let readiness = await_resumption(&value(SOURCE), &consumer(true, revision), &active);
+            assert_eq!(matches!(readiness, Readiness::Held(_)), is_held, "{was_suspended} {revision}");
         }
     }
 

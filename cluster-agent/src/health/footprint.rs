@@ -42,6 +42,8 @@ pub struct Footprint {
     pub remote_counts: Vec<PodCounts>,
     /// The Argo CD and Flux objects that are not ready.
     pub pending_syncs: Vec<PendingSync>,
+    /// A hash of each consumer of a Flux source that is not suspended.
+    pub active_consumers: BTreeSet<String>,
     /// The namespaces that Argo CD or Flux deploys to.
     namespaces: BTreeSet<String>,
     /// Whether a pod template has no readiness probe.
@@ -242,6 +244,7 @@ impl Footprint {
         self.remote_counts.extend_from_slice(&other.remote_counts);
         self.remote_counts.truncate(MAX_MANAGED_WORKLOADS);
         self.pending_syncs.extend_from_slice(&other.pending_syncs);
+        self.active_consumers.extend(other.active_consumers.iter().cloned());
     }
 
     /// Replaces a workload that Flux deploys with its own footprint, because the agent has judged it.

@@ -146,10 +146,16 @@ impl Inspector {
             }
             readiness = flux::assess_consumers(&value, &consumers);
             // Among manifests, a source can be meant for consumers that come later.
-            let needs_consumer = assignment.fields().is_some() && assignment.spec.intent != Intent::Observe;
-            if readiness == Readiness::Ready && needs_consumer && !assignment.is_confirmed() {
+            let is_changing = assignment.spec.intent != Intent::Observe && !assignment.is_confirmed();
+            if readiness == Readiness::Ready && is_changing && assignment.fields().is_some() {
                 readiness = flux::require_consumer(&value, &consumers);
             }
+            if let Some(records) = assignment.workload_records().filter(|_| is_changing)
+                && readiness == Readiness::Ready
+            {
+                readiness = flux::await_resumption(&value, &consumers, &records.active_consumers);
+            }
+            footprint.active_consumers.extend(flux::list_active(&consumers));
             for consumer in &consumers {
                 if flux::find_lag(consumer, &value, &consumers).is_some() {
                     let artifact = match flux::has_attempted(consumer, &value, &consumers) {

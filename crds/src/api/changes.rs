@@ -5,7 +5,7 @@ use std::fmt;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::{ChangeKind, ChangeOutcome, Intent, Revision};
+use crate::{ChangeKind, ChangeOutcome, Intent, Revision, Scopes};
 
 /// The annotation that ties a rollout's author annotation to one version of its spec. See [`author_generation`].
 pub const AUTHOR_GENERATION_ANNOTATION: &str = "rollout.example.com/author-generation";
@@ -40,6 +40,9 @@ pub struct ClusterChange {
     pub run: i64,
     /// The revision that was applied or rolled back.
     pub revision: Revision,
+    /// The scopes of the revision, which decide who may read the change. Empty if they were not recorded.
+    #[serde(default, skip_serializing_if = "Scopes::is_empty")]
+    pub scopes: Scopes,
     /// The kind of change.
     pub kind: ChangeKind,
     /// The images or objects that were written.

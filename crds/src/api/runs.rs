@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::{PodEvidence, RunSummary, Verdict};
+use crate::{PodEvidence, RunSummary, Scopes, Verdict};
 
 /// One recorded decision: its time, the replica that made it, and the resulting assignments and events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,6 +115,9 @@ pub struct RunRecord {
     /// A human-readable summary of the payload, with one image or object per entry. Long lists are truncated.
     #[serde(default)]
     pub payload: Vec<String>,
+    /// The scopes of the revision, which decide who may read the run. Empty if they were not recorded.
+    #[serde(default, skip_serializing_if = "Scopes::is_empty")]
+    pub scopes: Scopes,
     /// The number of members in the run's plan.
     #[serde(default)]
     pub members: usize,

@@ -105,8 +105,8 @@ pub struct RolloutActionSpec {
     /// installation of manifests, this deletes the objects that it created. Expedite: takes a revision past the queue,
     /// pauses and soaks.
     pub action: ActionKind,
-    /// The namespaces and cluster-scoped kinds that the rollout changes. An action whose scopes differ from the
-    /// rollout's is rejected, except for AcceptHub.
+    /// The namespaces and cluster-scoped kinds of the rollout's spec and of its status.deployedScopes. The Rollback of a
+    /// finished run also lists status.rollbackScopes. An action that lacks one is rejected, except for AcceptHub.
     #[serde(default)]
     pub scopes: Scopes,
     /// The name of the requesting user as authenticated by the API server (see "kubectl auth whoami"). Any other name
@@ -200,6 +200,48 @@ pub struct RolloutActionStatus {
     /// The time at which the action was processed. Unset while the outcome is Pending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
+}
+
+/// An action that the controller has processed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ActionRecord {
+    /// The metadata.uid of the RolloutAction.
+    #[schemars(length(max = 64))]
+    pub uid: String,
+    /// The outcome of the action: Applied or Rejected.
+    pub outcome: ActionOutcome,
+    /// The message of the action's status. A later action can clear it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 1024))]
+    pub message: String,
+    /// What the action has rejected. Set only for an Abort or Rollback that was applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejection: Option<ManualRejection>,
+}
+
+impl ActionRecord {
+    /// The number of actions in the status of a rollout.
+    pub const MAX_IN_STATUS: usize = 16;
+}
+
+/// A user's rejection of a revision.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ManualRejection {
+    /// The rejected revision.
+    pub revision: Revision,
+    /// A hash of the action's reason, by which a repeated command is recognized.
+    #[schemars(length(max = 32))]
+    pub reason_hash: String,
+}
+
+impl ManualRejection {
+    /// Returns the rejection that an action asks for, if it is an `Abort` or a `Rollback`.
+    pub fn of(action: &RolloutActionSpec) -> Option<Self> {
+        matches!(action.action, ActionKind::Abort | ActionKind::Rollback)
+            .then(|| Self { revision: action.revision.clone(), reason_hash: crate::short_sha256(&action.reason) })
+    }
 }
 
 /// The outcome of an action.

@@ -29,7 +29,7 @@ use crate::{
     doc = "A ClusterScopeRollout delivers one change to a fleet of clusters in steps. It updates a few clusters first and continues only while they stay healthy.",
     validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must be at most 63 characters").reason(Reason::FieldValueInvalid),
     validation = Rule::new("!has(self.spec.dependsOn) || self.spec.dependsOn.all(one, one.name != self.metadata.name)").message("a rollout cannot depend on itself").reason(Reason::FieldValueInvalid).field_path(".spec.dependsOn"),
-    validation = Rule::new("!has(self.spec.workload) || !has(oldSelf.status) || !has(oldSelf.status.retiredScopes)").message("workload cannot be set on a rollout that had manifests; create another rollout").reason(Reason::FieldValueInvalid).field_path(".spec.workload"),
+    validation = Rule::new("!has(self.spec.workload) || !has(oldSelf.status) || !has(oldSelf.status.deployedScopes)").message("workload cannot be set on a rollout that had manifests; create another rollout").reason(Reason::FieldValueInvalid).field_path(".spec.workload"),
     printcolumn(name = "Version", type_ = "string", json_path = ".status.versionSummary", description = "Version of the latest run or, after a rollback, the running version"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase", description = "Current phase of the rollout"),
     printcolumn(name = "Stage", type_ = "string", json_path = ".status.stage", description = "Name of the current stage"),

@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::ObjectRef;
+use crate::{Content, ObjectRef, Payload};
 
 /// The virtual resource in [`crate::GROUP`] whose resource names grant permissions for namespaces. It has no objects.
 pub const NAMESPACES_RESOURCE: &str = "namespaces";
 /// The virtual resource in [`crate::GROUP`] whose resource names grant permissions for cluster-scoped kinds. It has no
 /// objects.
 pub const KINDS_RESOURCE: &str = "kinds";
+
+/// The maximum number of names in each list of [`Scopes`] in an object on the hub.
+const MAX_NAMES: usize = 100;
 
 /// The namespaces and cluster-scoped kinds that a rollout changes in its member clusters. A user who acts on the
 /// rollout needs permission in each of these scopes.
@@ -40,6 +43,35 @@ impl Scopes {
             };
         }
         scopes
+    }
+
+    /// Returns the scopes of a revision.
+    pub fn from_payload(payload: &Payload) -> Self {
+        match &payload.content {
+            Content::Images(workload) => Self { namespaces: [workload.namespace.clone()].into(), ..Self::default() },
+            Content::Fields(fields) => Self::from_objects(std::slice::from_ref(&fields.object)),
+            Content::Manifests(manifests) => {
+                let mut scopes = Self::from_objects(&manifests.objects);
+                scopes.namespaces.extend(manifests.target_namespaces.iter().cloned());
+                scopes
+            }
+        }
+    }
+
+    /// Adds the `other` scopes, until a list is full. Admission requires permission in all scopes for a full list.
+    #[must_use]
+    pub fn union(mut self, other: &Self) -> Self {
+        for (own, other) in [(&mut self.namespaces, &other.namespaces), (&mut self.kinds, &other.kinds)] {
+            let added: Vec<_> = other.difference(own).take(MAX_NAMES.saturating_sub(own.len())).cloned().collect();
+            own.extend(added);
+        }
+        self
+    }
+
+    /// Returns true if an action that lists these scopes was authorized for the `required` ones.
+    pub fn covers(&self, required: &Self) -> bool {
+        let covers = |own: &BTreeSet<String>, required| own.len() >= MAX_NAMES || own.is_superset(required);
+        covers(&self.namespaces, &required.namespaces) && covers(&self.kinds, &required.kinds)
     }
 
     /// Returns true if there are no scopes.
@@ -92,7 +124,7 @@ fn kind_resource_name(object: &ObjectRef) -> String {
 pub(super) fn names_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({
         "type": "array",
-        "maxItems": 100,
+        "maxItems": MAX_NAMES,
         "x-kubernetes-list-type": "set",
         "items": {"type": "string", "minLength": 1, "maxLength": 317},
     })

@@ -4,7 +4,9 @@ use serde::Deserialize;
 use serde_json::json;
 use serde_json::value::RawValue;
 
-use crate::{ClusterScopeRollout, ClusterScopeRolloutSpec, Manifest, ObjectRef, Scopes, Workload};
+use crate::{
+    ActionKind, ClusterScopeRollout, ClusterScopeRolloutSpec, Manifest, ObjectRef, Revision, Scopes, Workload,
+};
 
 /// The maximum length of any part of a valid object reference, in bytes: that of an API group and version.
 const MAX_PART_BYTES: usize = 317;
@@ -101,14 +103,36 @@ impl Scopes {
         scopes
     }
 
-    /// Returns the scopes of a rollout on the hub. One whose manifests were emptied keeps those of its last objects.
-    pub fn from_rollout(rollout: &ClusterScopeRollout) -> Self {
-        Self::from_spec(&rollout.spec).or_retired(rollout.status.as_ref()).clone()
+    /// Returns the scopes that an artifact with these manifests must declare. The gate reads the metrics of declared workloads.
+    pub fn for_artifact(manifests: &[Manifest]) -> Self {
+        let mut scopes = Self::from_manifests(manifests);
+        let deployers = manifests.iter().filter(|manifest| manifest.object().deploys_other_objects());
+        let declared = deployers.filter_map(Manifest::declared_workloads).flatten().flatten();
+        scopes.namespaces.extend(declared.map(|workload| workload.namespace));
+        scopes
     }
 
-    /// Returns these scopes of a spec or, if there are none, `status.retiredScopes`.
-    pub fn or_retired<'a>(&'a self, status: Option<&'a crate::ClusterScopeRolloutStatus>) -> &'a Self {
-        status.and_then(|status| status.retired_scopes.as_ref()).filter(|_| self.is_empty()).unwrap_or(self)
+    /// Returns the scopes of a rollout on the hub: those of its spec, and those that its clusters still have objects in.
+    pub fn from_rollout(rollout: &ClusterScopeRollout) -> Self {
+        Self::from_spec(&rollout.spec).with_deployed(rollout.status.as_ref())
+    }
+
+    /// Returns the scopes that an action on a revision must list. The rollback of a finished run also restores earlier revisions.
+    pub fn for_action(rollout: &ClusterScopeRollout, action: ActionKind, revision: &Revision) -> Self {
+        let scopes = Self::from_rollout(rollout);
+        let Some(status) = rollout.status.as_ref().filter(|_| action == ActionKind::Rollback) else { return scopes };
+        let is_in_progress = status.accepted_revision.as_ref() != Some(revision)
+            && status.runs.iter().any(|run| run.revision == *revision);
+        if is_in_progress { scopes } else { scopes.union(&status.rollback_scopes) }
+    }
+
+    /// Adds `status.deployedScopes` to these scopes of a spec.
+    #[must_use]
+    pub fn with_deployed(self, status: Option<&crate::ClusterScopeRolloutStatus>) -> Self {
+        match status {
+            Some(status) => self.union(&status.deployed_scopes),
+            None => self,
+        }
     }
 
     /// Returns the scopes that a rollout with this spec changes. For an artifact, these are the declared ones.

@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, MicroTime, Time}
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{ActionKind, Approval, OnNewRevision, Reason, Revision, RevisionInfo, WaitKind};
+use crate::{ActionKind, ActionRecord, Approval, OnNewRevision, Reason, Revision, RevisionInfo, Scopes, WaitKind};
 
 /// The most recently observed state of the rollout. Its size is bounded; the controller serves the state of every
 /// cluster over HTTP.
@@ -115,10 +115,17 @@ pub struct ClusterScopeRolloutStatus {
     /// rollout, then require the approve verb.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strategy_has_approvals: bool,
-    /// The scopes of the objects that the rollout had before its manifests were emptied. Changing the rollout and acting on it
-    /// still require permission in them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub retired_scopes: Option<crate::Scopes>,
+    /// The scopes of the manifests that clusters have or are getting. Once the manifests are emptied, those of the last objects.
+    /// Changing the rollout and acting on it require permission in them, in addition to the scopes of the spec.
+    #[serde(default, skip_serializing_if = "Scopes::is_empty")]
+    pub deployed_scopes: Scopes,
+    /// The further scopes that a rollback of a finished run would restore objects in. That action requires permission in them.
+    #[serde(default, skip_serializing_if = "Scopes::is_empty")]
+    pub rollback_scopes: Scopes,
+    /// The outcomes of the last 16 actions, oldest first, for users who cannot read RolloutActions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = ActionRecord::MAX_IN_STATUS), extend("x-kubernetes-list-type" = "atomic"))]
+    pub recent_actions: Vec<ActionRecord>,
     /// The RolloutAnalysisTemplates that the run has pinned, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 136), extend("x-kubernetes-list-type" = "atomic"))]

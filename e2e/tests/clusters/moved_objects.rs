@@ -147,7 +147,7 @@ fn rule_20_service_is_deleted_only_after_a_confirmation_and_wave_by_wave() {
 
         apply(playground, &rollout(name, &[], AFTER_APPROVAL)).await;
         let status = wait_for_reason(playground, name, "DeletionUnconfirmed").await;
-        assert_eq!(status.retired_scopes.unwrap().to_string(), "namespaces shop");
+        assert_eq!(status.deployed_scopes.to_string(), "namespaces shop");
         act(playground, "resume", name).await;
         wait_for_reason(playground, name, "Approval").await;
         for deployment in service {

@@ -32,6 +32,7 @@ pub(crate) mod revisions;
 pub(crate) mod rolled_back_images;
 pub(crate) mod rollout;
 pub(crate) mod run;
+mod scopes;
 pub(crate) mod size;
 pub(crate) mod stability;
 pub(crate) mod stage_progress;

@@ -34,7 +34,6 @@ use crate::holds::rollback::incomplete_rollback;
 use crate::holds::{may_enter_stage, may_observe};
 use crate::model::{Inputs, MemberPhase, RolloutState, Run, RunPhase, StageProgress, strategy_key};
 use crate::planning::next_run::{current_run, queued_revision};
-use crate::planning::removal::retired_scopes;
 use crate::planning::selection::select_members;
 use crate::planning::version::describe_revision;
 use crate::progress::reports::{MemberProblem, member_problem};
@@ -181,6 +180,7 @@ impl StatusView<'_> {
         let step = run.map_or(0, Run::step_number);
         let runs: Vec<RunStatus> = self.state().active_runs().map(|run| self.run_status(run)).collect();
         let accepted_payload = self.state().accepted_run().map(|run| &run.payload);
+        let deployed_scopes = self.state().deployed_scopes();
         ClusterScopeRolloutStatus {
             observed_generation: self.inputs().desired.generation(),
             conditions: Vec::new(),
@@ -197,7 +197,9 @@ impl StatusView<'_> {
             expedited_by: run.and_then(|run| run.expedited_by.clone()),
             strategy: run.and_then(|run| self.pinned_strategy(run)),
             strategy_has_approvals: self.state().strategy_has_approvals(self.inputs()),
-            retired_scopes: retired_scopes(self.state(), self.inputs()),
+            rollback_scopes: self.state().rollback_scopes(&deployed_scopes),
+            deployed_scopes,
+            recent_actions: self.state().header.handled.list_recent(),
             analysis_templates: run.map(|run| self.pinned_templates(run)).unwrap_or_default(),
             policies: run
                 .into_iter()

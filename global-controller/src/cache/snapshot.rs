@@ -86,7 +86,7 @@ impl Caches {
             },
             |stored| stored.state,
         );
-        let scopes = object.map(HubRollout::scopes).cloned().unwrap_or_default();
+        let scopes = object.map(HubRollout::scopes).unwrap_or_default();
         // Any tenant can create an action that does not match, so the status publisher rejects those without a decision.
         actions.retain(|action| {
             state.header.handled.get(&action.uid).is_some()

@@ -175,8 +175,13 @@ fn request_adoption(before: &RolloutState, inputs: &Inputs, hold: &WaitingOn, co
             let message =
                 "The records are rebuilt. A run that is not finished then waits for another resume, or an abort.";
             let outcome = ActionOutcome::Applied;
-            let handled =
-                HandledAction { uid: action.uid.clone(), outcome, message: message.to_owned(), at: inputs.now };
+            let handled = HandledAction {
+                uid: action.uid.clone(),
+                outcome,
+                message: message.to_owned(),
+                at: inputs.now,
+                rejection: None,
+            };
             header.handled.push(handled, &inputs.actions);
         }
     }

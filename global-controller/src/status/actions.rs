@@ -67,7 +67,7 @@ fn name_and_scopes(hub: &SharedHub, mirror: &SharedMirror, action: &RolloutActio
 
 fn name_and_scopes_on_hub(hub: &HubCache, uid: &str) -> Option<(RolloutName, Scopes)> {
     let rollout = hub.rollout_by_uid(uid)?;
-    Some((rollout.metadata.name.as_ref()?.into(), rollout.scopes().clone()))
+    Some((rollout.metadata.name.as_ref()?.into(), rollout.scopes()))
 }
 
 fn rejected_status(message: String) -> RolloutActionStatus {

@@ -60,7 +60,9 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Ad
     }
     ensure!(!workloads.is_empty(), "no selected cluster has a workload in namespace {namespace}");
 
-    let existing: Vec<ClusterScopeRollout> = with_timeout(hub.rollouts().list(&ListParams::default())).await?.items;
+    let listed = hub.list_rollouts(None).await?;
+    let existing: Vec<ClusterScopeRollout> =
+        listed.iter().map(|object| super::get::parse_rollout(object)).collect::<Result<_>>()?;
     let fleet = Fleet { arguments, clusters: members.len(), existing: &existing, new_names: BTreeSet::new() };
     let planner = Planner::connect(connection, strategy.as_ref()).await?;
     let fitter = Fitter {

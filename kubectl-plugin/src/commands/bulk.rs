@@ -13,7 +13,6 @@ use anyhow::{Result, anyhow, ensure};
 use crds::{ActionOutcome, ClusterScopeRollout, RolloutAction};
 use futures::{StreamExt as _, stream};
 use kube::ResourceExt as _;
-use kube::api::ListParams;
 use rollout_client::action::{ActionRequest, format_outcome, outcome, submit_action, wait_for_outcome};
 use rollout_client::{HubClient, pause, with_timeout};
 
@@ -256,11 +255,10 @@ async fn select_names(hub: &HubClient, selection: &Selection) -> Result<BTreeSet
         return Ok(selection.names.iter().cloned().collect());
     }
     // Only --all has neither names nor a selector.
-    let label_selector = selection.selector.as_ref().map(ToString::to_string);
-    let parameters = ListParams { label_selector, ..ListParams::default() };
-    let list = with_timeout(hub.rollouts().list_metadata(&parameters)).await?;
-    ensure!(!list.items.is_empty(), "no rollouts match. To see their labels, run: kubectl get csro --show-labels");
-    Ok(list.items.into_iter().map(|rollout| rollout.name_any()).collect())
+    let listed = hub.list_rollouts(selection.selector.as_ref().map(ToString::to_string).as_deref()).await?;
+    ensure!(!listed.is_empty(), "no rollouts match. To see their labels, run: kubectl clusterrollout get -o yaml");
+    let parse = |json: &str| serde_json::from_str::<kube::core::PartialObjectMeta<ClusterScopeRollout>>(json);
+    listed.iter().map(|object| Ok(parse(object.get())?.name_any())).collect()
 }
 
 fn confirm() -> Result<()> {

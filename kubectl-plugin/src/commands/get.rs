@@ -11,7 +11,6 @@ use clap_complete::engine::ArgValueCandidates;
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, PodCanaryStatus, Revision};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
-use kube::api::ListParams;
 use rollout_client::HubClient;
 use rollout_client::revision::version_in_status;
 use serde::Deserialize;
@@ -24,8 +23,6 @@ use crate::output::{fit_columns, print, print_sanitized, rollback_window_end, sa
 use crate::port_forward::connect_to_controller;
 use crate::time::format_age;
 
-/// Number of rollouts per list page.
-const PAGE_SIZE: u32 = 500;
 /// Time to wait for the workloads. The rest of the output needs no controller.
 const WORKLOADS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -228,22 +225,14 @@ async fn print_rollouts(
 
 async fn list_rollouts(hub: &HubClient, options: &GetArguments) -> Result<Vec<ClusterScopeRollout>> {
     let mut rollouts = Vec::new();
-    let mut parameters = ListParams::default().limit(PAGE_SIZE);
-    parameters.label_selector.clone_from(&options.selector);
-    loop {
-        let page = hub.list_page(&parameters).await?;
-        for object in page.items {
-            match parse_rollout(&object) {
-                Ok(rollout) if options.namespaces.selects(&rollout) => rollouts.push(rollout),
-                Ok(_) => {}
-                Err(error) => eprintln!("{error}"),
-            }
-        }
-        match page.metadata.continue_.filter(|token| !token.is_empty()) {
-            Some(token) => parameters = parameters.continue_token(&token),
-            None => return Ok(rollouts),
+    for object in hub.list_rollouts(options.selector.as_deref()).await? {
+        match parse_rollout(&object) {
+            Ok(rollout) if options.namespaces.selects(&rollout) => rollouts.push(rollout),
+            Ok(_) => {}
+            Err(error) => eprintln!("{error}"),
         }
     }
+    Ok(rollouts)
 }
 
 /// Parses one rollout. The error names the rollout and how to inspect it.

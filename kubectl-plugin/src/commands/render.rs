@@ -242,7 +242,7 @@ fn set_payload(
     };
     let layer = oci_artifact::pack(manifests)?;
     let (url, digest) = oci_artifact::locate(url, &layer, version)?;
-    let Scopes { namespaces, kinds } = Scopes::from_manifests(manifests);
+    let Scopes { namespaces, kinds } = Scopes::for_artifact(manifests);
     file.set(&["spec"], "artifact", json!(Artifact { url, digest, namespaces, kinds }))?;
     Ok(Some(layer))
 }

@@ -67,6 +67,7 @@ fn runs_in_progress(history: &RolloutHistory) -> impl Iterator<Item = RunRecord>
         rollout: history.rollout.clone(),
         uid: history.uid.clone(),
         payload: history.payloads.get(&run.revision).map(output::format_payload).into_iter().collect(),
+        scopes: history.payloads.get(&run.revision).map(crds::Scopes::from_payload).unwrap_or_default(),
         run: run.clone(),
         members: 0,
     })

@@ -92,7 +92,7 @@ async fn wait_for_target(
     started_at: Instant,
 ) -> Result<WaitReport> {
     let timeout = limits.timeout.to_duration().saturating_sub(started_at.elapsed());
-    let rollout_watcher = RolloutWatcher::new(hub, Some(name), None).await?;
+    let rollout_watcher = RolloutWatcher::new(hub, name).await?;
     let waiting = wait_for_outcome(rollout_watcher, &mut target, limits);
     let result = tokio::time::timeout(timeout, waiting).await.unwrap_or(Ok(WaitResult::Unfinished))?;
     let outcome = describe_outcome(name, &target, result, limits);

@@ -4,14 +4,14 @@ mod tree;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, Write as _, stdout};
-use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
 use clap_complete::engine::ArgValueCandidates;
 use crds::ClusterScopeRollout;
-use futures::{Stream, StreamExt as _};
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
@@ -53,72 +53,85 @@ pub(super) enum RolloutEvent {
     Deleted(String),
 }
 
-/// Watches one rollout or all of them, reconnecting through hub outages.
-pub(super) struct RolloutWatcher {
-    events: Pin<Box<dyn Stream<Item = watcher::Result<Event<ClusterScopeRollout>>> + Send>>,
-    known_names: BTreeSet<String>,
-    /// Names seen in the relist in progress. Known rollouts that are missing from it were deleted.
-    relisted_names: BTreeSet<String>,
-    pending_deletions: Vec<String>,
-}
+/// Watches one rollout or all that the user may read, reconnecting through hub outages.
+pub(super) struct RolloutWatcher(BoxStream<'static, RolloutEvent>);
 
 impl RolloutWatcher {
-    pub(super) async fn new(hub: &HubClient, name: Option<&str>, selector: Option<&str>) -> Result<Self> {
-        let mut watcher_config = watcher::Config::default();
-        if let Some(selector) = selector {
-            // The watcher would retry an invalid selector forever.
-            hub.list_page(&ListParams::default().labels(selector).limit(1)).await?;
-            watcher_config = watcher_config.labels(selector);
-        }
-        if let Some(name) = name {
-            // Fail early, because watching a nonexistent name would block forever.
-            hub.rollout(name).await?;
-            watcher_config = watcher_config.fields(&format!("metadata.name={name}"));
-        }
-        let events = Box::pin(watcher(hub.rollouts(), watcher_config).default_backoff());
-        let known_names = name.into_iter().map(str::to_owned).collect();
-        Ok(Self { events, known_names, relisted_names: BTreeSet::new(), pending_deletions: Vec::new() })
+    pub(super) async fn new(hub: &HubClient, name: &str) -> Result<Self> {
+        Self::within(hub, Some(name), None, &Namespaces::default()).await
     }
 
-    /// Leaves out the rollouts of other namespaces.
-    fn within(self, namespaces: Namespaces) -> Self {
-        let events = self.events.filter(move |event| {
-            std::future::ready(match event {
-                Ok(Event::InitApply(rollout) | Event::Apply(rollout) | Event::Delete(rollout)) => {
-                    namespaces.selects(rollout)
-                }
-                _ => true,
-            })
+    /// Watches the rollouts in `namespaces` that have this name or match this selector.
+    async fn within(
+        hub: &HubClient,
+        name: Option<&str>,
+        selector: Option<&str>,
+        namespaces: &Namespaces,
+    ) -> Result<Self> {
+        let names = match name {
+            // Fail early, because watching a nonexistent name would block forever.
+            Some(name) => Some([hub.rollout(name).await?.name_any()].into()),
+            None => hub.find_own_names().await?,
+        };
+        let fields: Vec<Option<String>> = match names {
+            Some(names) => names.iter().map(|name| Some(format!("metadata.name={name}"))).collect(),
+            None => vec![None],
+        };
+        let label_selector = selector.map(str::to_owned);
+        if selector.is_some() {
+            // The watcher would retry an invalid selector forever.
+            let field_selector = fields.first().cloned().flatten();
+            let first = ListParams { label_selector: label_selector.clone(), field_selector, ..ListParams::default() };
+            hub.list_page(&first.limit(1)).await?;
+        }
+        let streams = fields.into_iter().map(|field_selector| {
+            let config = watcher::Config {
+                label_selector: label_selector.clone(),
+                field_selector,
+                ..watcher::Config::default()
+            };
+            let known = name.into_iter().map(str::to_owned).collect();
+            let mut tracker = NameTracker { namespaces: namespaces.clone(), known, relisted: BTreeSet::new() };
+            let events = watcher(hub.rollouts(), config).default_backoff();
+            events.flat_map(move |event| stream::iter(tracker.translate(event))).boxed()
         });
-        Self { events: Box::pin(events), ..self }
+        Ok(Self(stream::select_all(streams).boxed()))
     }
 
     pub(super) async fn next(&mut self) -> Option<RolloutEvent> {
-        loop {
-            if let Some(name) = self.pending_deletions.pop() {
-                return Some(RolloutEvent::Deleted(name));
+        self.0.next().await
+    }
+}
+
+/// Follows the names in one watch, to find the rollouts that were deleted while it was disconnected.
+struct NameTracker {
+    namespaces: Namespaces,
+    known: BTreeSet<String>,
+    /// Names seen in the relist in progress.
+    relisted: BTreeSet<String>,
+}
+
+impl NameTracker {
+    fn translate(&mut self, event: watcher::Result<Event<ClusterScopeRollout>>) -> Vec<RolloutEvent> {
+        match event {
+            Ok(Event::InitApply(rollout) | Event::Apply(rollout)) if self.namespaces.selects(&rollout) => {
+                self.known.insert(rollout.name_any());
+                self.relisted.insert(rollout.name_any());
+                return vec![RolloutEvent::Applied(Box::new(rollout))];
             }
-            match self.events.next().await? {
-                Ok(Event::Init) => self.relisted_names.clear(),
-                Ok(Event::InitApply(rollout)) => {
-                    self.relisted_names.insert(rollout.name_any());
-                    return Some(RolloutEvent::Applied(Box::new(rollout)));
-                }
-                Ok(Event::InitDone) => {
-                    self.pending_deletions = self.known_names.difference(&self.relisted_names).cloned().collect();
-                    self.known_names = std::mem::take(&mut self.relisted_names);
-                }
-                Ok(Event::Apply(rollout)) => {
-                    self.known_names.insert(rollout.name_any());
-                    return Some(RolloutEvent::Applied(Box::new(rollout)));
-                }
-                Ok(Event::Delete(rollout)) => {
-                    self.known_names.remove(&rollout.name_any());
-                    return Some(RolloutEvent::Deleted(rollout.name_any()));
-                }
-                Err(error) => eprintln!("watch failed, retrying: {error}"),
+            Ok(Event::Delete(rollout)) if self.known.contains(&rollout.name_any()) => {
+                self.known.remove(&rollout.name_any());
+                return vec![RolloutEvent::Deleted(rollout.name_any())];
             }
+            Ok(Event::InitDone) => {
+                let deleted = self.known.extract_if(.., |name| !self.relisted.contains(name));
+                return deleted.map(RolloutEvent::Deleted).collect();
+            }
+            Ok(Event::Init) => self.relisted.clear(),
+            Ok(_) => {}
+            Err(error) => eprintln!("watch failed, retrying: {error}"),
         }
+        Vec::new()
     }
 }
 
@@ -133,7 +146,7 @@ pub(crate) async fn run(
     if let Some(name) = name {
         namespaces.check_named(hub, name).await?;
     }
-    let mut rollout_watcher = RolloutWatcher::new(hub, name, selector).await?.within(namespaces.clone());
+    let mut rollout_watcher = RolloutWatcher::within(hub, name, selector, namespaces).await?;
     if format == Format::Table && stdout().is_terminal() {
         return draw_trees(rollout_watcher).await;
     }

@@ -180,14 +180,15 @@ impl ActionRequest<'_> {
             (None, None) => self.default_run(rollout, &status)?,
         };
         let revision = named.or(run.map(|run| run.revision.clone()));
+        let revision = revision.map_or_else(|| self.default_revision(rollout, &status), Ok)?;
         let spec = RolloutActionSpec {
             rollout: ActionTarget { name, uid: rollout.uid().unwrap_or_default() },
             run: run.map_or(status.run.max(1), |run| run.run),
             stage: run.map_or(&status.stage, |run| &run.stage).clone(),
             step: run.map_or(status.step, |run| run.step),
-            revision: revision.map_or_else(|| self.default_revision(rollout, &status), Ok)?,
+            scopes: Scopes::for_action(rollout, self.kind(), &revision),
+            revision,
             action: self.kind(),
-            scopes: Scopes::from_rollout(rollout),
             user: String::new(),
             reason: String::new(),
         };
@@ -284,6 +285,9 @@ pub async fn wait_for_outcome(
     let name = created_action.name_any();
     if timeout.is_zero() {
         return Ok(created_action);
+    }
+    if !hub.can_watch_actions().await? {
+        return crate::recent_actions::wait_in_status(hub, created_action, timeout).await;
     }
     let is_finished =
         |action: Option<&RolloutAction>| action.is_none_or(|action| outcome(action).0 != ActionOutcome::Pending);

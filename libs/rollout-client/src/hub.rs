@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use crds::{ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterScopeRolloutStatus, GROUP, RolloutAction, Scopes};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::authorization::v1::{
     NonResourceAttributes, ResourceAttributes, ResourceRule, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
@@ -22,15 +23,21 @@ use crate::FIELD_MANAGER;
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Maximum number of rollout names, and of scopes, checked per user. Each costs one hub request.
-const MAX_CHECKED_NAMES: usize = 100;
+const MAX_CHECKED_NAMES: usize = 500;
+/// Number of those requests in flight.
+const CONCURRENCY: usize = 8;
 
 /// Maximum memory of a parsed rollout or payload, in bytes: the largest valid spec with its status and metadata. The
 /// controller's dashboard uses this client too, and an object that the API server accepts can take 200 MiB.
 pub(crate) const MAX_PARSED_BYTES: usize = 12 * 1024 * 1024;
 
+/// Number of rollouts per list request.
+const PAGE_SIZE: u32 = 500;
+
 /// HTTP status of an optimistic concurrency conflict.
 const CONFLICT: u16 = 409;
 const UNAUTHORIZED: u16 = 401;
+const FORBIDDEN: u16 = 403;
 const NOT_FOUND: u16 = 404;
 
 /// The API server rejected the credentials as invalid, expired or revoked. Holds the server's message.
@@ -60,7 +67,41 @@ impl HubClient {
         Api::all(self.client.clone())
     }
 
-    /// Lists one page of rollouts as raw JSON, so that one unparsable rollout does not hide the others.
+    /// Returns the names of the rollouts that the user may read, or `None` if the user may list all.
+    pub async fn find_own_names(&self) -> Result<Option<BTreeSet<String>>> {
+        if self.can("list", None).await? {
+            return Ok(None);
+        }
+        let names = self.gettable_rollout_names().await?;
+        ensure!(!names.is_empty(), "you cannot list rollouts, and none of your roles names one. Ask an administrator");
+        Ok(Some(names))
+    }
+
+    /// Lists the rollouts that the user may read and that match a label selector. They are raw JSON, so that one
+    /// unparsable rollout does not hide the others.
+    pub async fn list_rollouts(&self, selector: Option<&str>) -> Result<Vec<Box<RawValue>>> {
+        let parameters = ListParams { label_selector: selector.map(str::to_owned), ..ListParams::default() };
+        let Some(names) = self.find_own_names().await? else { return self.list_pages(parameters).await };
+        // RBAC applies `resourceNames` to a list that selects one name.
+        let lists =
+            names.into_iter().map(|name| self.list_pages(parameters.clone().fields(&format!("metadata.name={name}"))));
+        stream::iter(lists.collect::<Vec<_>>()).buffered(CONCURRENCY).try_concat().await
+    }
+
+    async fn list_pages(&self, parameters: ListParams) -> Result<Vec<Box<RawValue>>> {
+        let mut parameters = parameters.limit(PAGE_SIZE);
+        let mut items = Vec::new();
+        loop {
+            let page = self.list_page(&parameters).await?;
+            items.extend(page.items);
+            match page.metadata.continue_.filter(|token| !token.is_empty()) {
+                Some(token) => parameters = parameters.continue_token(&token),
+                None => return Ok(items),
+            }
+        }
+    }
+
+    /// Lists one page of rollouts as raw JSON.
     pub async fn list_page(&self, parameters: &ListParams) -> Result<ObjectList<Box<RawValue>>> {
         let request = Request::new(ClusterScopeRollout::url_path(&(), None)).list(parameters)?;
         with_timeout(self.client.request(request)).await
@@ -101,6 +142,10 @@ impl HubClient {
         let get = async {
             match self.client.request_text(request).await {
                 Err(kube::Error::Api(status)) if status.code == NOT_FOUND => Ok(None),
+                Err(kube::Error::Api(mut status)) if status.code == FORBIDDEN => {
+                    status.message.push_str(". Check the name, or ask an administrator to add it to your team's role");
+                    Err(kube::Error::Api(status))
+                }
                 response => response.map(Some),
             }
         };
@@ -121,23 +166,23 @@ impl HubClient {
         self.can_on_resource(verb, "clusterscoperollouts", name).await
     }
 
-    /// Returns up to 100 rollout names that the user may get through `resourceNames` rules, whether or not the rollouts
+    /// Returns up to 500 rollout names that the user may get through `resourceNames` rules, whether or not the rollouts
     /// exist.
     pub async fn gettable_rollout_names(&self) -> Result<BTreeSet<String>> {
         let rules = self.list_rules().await?.into_iter();
         let rules = rules.filter(|rule| covers(rule, "clusterscoperollouts") && rule_list_contains(&rule.verbs, "get"));
         let candidates: BTreeSet<String> = rules.flat_map(|rule| rule.resource_names.unwrap_or_default()).collect();
         // Verify each candidate. The rules include namespaced roles, which do not apply to cluster-scoped rollouts.
-        let mut gettable_names = BTreeSet::new();
-        for name in candidates.into_iter().take(MAX_CHECKED_NAMES) {
-            if self.can("get", Some(&name)).await? {
-                gettable_names.insert(name);
-            }
-        }
-        Ok(gettable_names)
+        let checks = candidates.into_iter().take(MAX_CHECKED_NAMES).map(|name| self.keep_if_gettable(name));
+        let names: Vec<_> = stream::iter(checks.collect::<Vec<_>>()).buffered(CONCURRENCY).try_collect().await?;
+        Ok(names.into_iter().flatten().collect())
     }
 
-    /// Returns up to 100 scopes in which the user has one of `verbs`. A rule without `resourceNames` yields the name `*`.
+    async fn keep_if_gettable(&self, name: String) -> Result<Option<String>> {
+        Ok(self.can("get", Some(&name)).await?.then_some(name))
+    }
+
+    /// Returns up to 500 scopes in which the user has one of `verbs`. A rule without `resourceNames` yields the name `*`.
     pub async fn granted_scopes(&self, verbs: &[&str]) -> Result<Scopes> {
         let mut candidates = BTreeSet::new();
         for rule in self.list_rules().await? {
@@ -180,6 +225,11 @@ impl HubClient {
     /// Returns true if the user has `verb` in one scope, given as a resource, such as `namespaces`, and a name.
     pub async fn can_in_scope(&self, verb: &str, resource: &str, name: &str) -> Result<bool> {
         self.can_on_resource(verb, resource, Some(name)).await
+    }
+
+    /// Returns true if the user may watch all actions, which shows those of other teams.
+    pub(crate) async fn can_watch_actions(&self) -> Result<bool> {
+        self.can_on_resource("watch", "rolloutactions", None).await
     }
 
     async fn can_on_resource(&self, verb: &str, resource: &str, name: Option<&str>) -> Result<bool> {

@@ -13,6 +13,7 @@ pub mod diff;
 pub mod gitops;
 mod hub;
 pub mod pause;
+mod recent_actions;
 pub mod revision;
 pub mod rollback;
 pub mod run;

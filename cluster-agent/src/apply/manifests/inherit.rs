@@ -5,9 +5,10 @@ use crds::{Intent, ObjectRef, WorkloadObservation};
 
 use crate::apply::desired::DesiredObject;
 use crate::apply::errors::Error;
-use crate::apply::snapshot::{ManifestState, SavedObject};
+use crate::apply::snapshot::{ManifestState, SavedObject, config_map};
 use crate::apply::{Applier, SyncContext};
 use crate::cluster::assignment::Assignment;
+use crate::cluster::limits;
 use crate::common::packed::PackedJson;
 
 impl Applier {
@@ -25,13 +26,35 @@ impl Applier {
             return Ok(None);
         }
         for deleted in &inherited.rollouts {
-            let state = self.state_store.read(&deleted.name).await?.state;
-            if state.rollout_uid == deleted.uid && state.snapshot(id).is_some() {
+            if let Some(state) = self.state_store.read_deleted(deleted).await?
+                && state.snapshot(id).is_some()
+            {
                 return Ok(Some(state.into_inherited(&rollout.uid, id, &inherited.scopes)));
             }
         }
         // The state is written before any change, so the deleted rollout changed nothing.
         Ok((!inherited.applied).then(|| ManifestState::default().into_inherited(&rollout.uid, id, &inherited.scopes)))
+    }
+
+    /// Keeps the state of a deleted rollout of the same name for its successor, unless the assignment is that successor.
+    pub(super) async fn displace_foreign_state(
+        &self,
+        assignment: &Assignment,
+        stored: &ManifestState,
+    ) -> Result<(), Error> {
+        let rollout = &assignment.spec.rollout;
+        let mut predecessors = assignment.spec.inherited.iter().flat_map(|origin| &origin.rollouts);
+        let is_own = [rollout.uid.as_str(), ""].contains(&stored.rollout_uid.as_str())
+            || predecessors.any(|deleted| deleted.uid == stored.rollout_uid);
+        if is_own || stored.snapshot.is_none() {
+            return Ok(());
+        }
+        self.check_lease()?;
+        match limits::hold_responses(self.state_store.displace(&rollout.name, stored)).await {
+            Err(config_map::Error::Cluster(error)) => Err(error.into()),
+            // The state was stored before, so it fits.
+            Ok(()) | Err(config_map::Error::TooLarge) => Ok(()),
+        }
     }
 
     /// Updates the inherited objects that the rollout has not listed. It may list them now, or another rollout may.

@@ -149,6 +149,7 @@ impl Applier {
     /// Reads the stored state of the rollout, or the state that it inherits.
     async fn read_own_state(&self, assignment: &Assignment, head: Head) -> Result<RolloutObjects, Error> {
         let mut stored = self.state_store.load(head).await?;
+        Box::pin(self.displace_foreign_state(assignment, &stored.state)).await?;
         let inherited = self.find_inherited_state(assignment, &stored.state).await?;
         let is_inherited = inherited.is_some();
         if let Some(state) = inherited {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crds::{AGENT_MANAGER, UnreadableRecord};
+use crds::{AGENT_MANAGER, DeletedRollout, UnreadableRecord, short_sha256, split_off_surplus};
 use kube::api::{ListParams, ObjectMeta, PostParams};
 use kube::{Api, Client, ResourceExt as _};
 
@@ -21,13 +21,17 @@ const RETAINED_LABEL: &str = "rollout.example.com/retained-since";
 /// How long a state is retained, in seconds: the week in which a rollout can inherit it, and another for that rollout's
 /// run to reach this member.
 const RETENTION_SECONDS: i64 = 14 * 86_400;
-/// The maximum number of retained states, as on the hub. Most take a few KiB, and that of a large chart 1 MiB.
-const MAX_RETAINED: usize = 256;
 /// The interval at which expired states are deleted. It is negligible compared to the retention.
 const CLEANUP_INTERVAL: Duration = Duration::from_hours(1);
 
 fn config_map_name(rollout: &str) -> String {
     format!("cluster-agent-manifests-{rollout}")
+}
+
+/// Returns the name under which a deleted rollout's state is stored once another rollout has its name. No assignment has
+/// two dots in its name.
+fn displaced_name(rollout: &str, uid: &str) -> String {
+    format!("{rollout}.{}.deleted", short_sha256(uid))
 }
 
 /// An error from writing the state.
@@ -79,6 +83,27 @@ impl StateStore {
     /// Reads a rollout's state with a quorum read.
     pub async fn read(&self, rollout: &str) -> Result<StoredState, cluster::Error> {
         self.load(self.read_head(rollout).await?).await
+    }
+
+    /// Reads the state that a deleted rollout has left, whoever has its name now.
+    pub async fn read_deleted(&self, deleted: &DeletedRollout) -> Result<Option<ManifestState>, cluster::Error> {
+        for name in [deleted.name.clone(), displaced_name(&deleted.name, &deleted.uid)] {
+            let state = self.read(&name).await?.state;
+            if state.rollout_uid == deleted.uid {
+                return Ok(Some(state));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Retains a copy of a deleted rollout's state, before another rollout with its name overwrites it.
+    pub async fn displace(&self, rollout: &str, state: &ManifestState) -> Result<(), Error> {
+        let name = displaced_name(rollout, &state.rollout_uid);
+        let mut copy = StoredState { state: state.clone(), head: self.read_head(&name).await? };
+        if copy.head.object.is_none() {
+            self.write(&mut copy).await?;
+        }
+        Ok(self.retain(&name, &mut copy).await?)
     }
 
     /// Reads the head of a rollout's state with a quorum read.
@@ -171,7 +196,12 @@ fn expired(mut retained: Vec<ObjectMeta>, now: i64) -> Vec<ObjectMeta> {
     retained.retain(|metadata| metadata.name.as_ref().is_some_and(|name| name.starts_with(&config_map_name(""))));
     retained.sort_by_key(|metadata| std::cmp::Reverse(since(metadata)));
     let recent = retained.partition_point(|metadata| since(metadata) > now - RETENTION_SECONDS);
-    retained.split_off(recent.min(MAX_RETAINED))
+    let mut expired = retained.split_off(recent);
+    // The roles of teams grant names.
+    expired.extend(split_off_surplus(&mut retained, |metadata| {
+        metadata.name.as_ref()?.split('.').next().map(str::to_owned)
+    }));
+    expired
 }
 
 #[cfg(test)]
@@ -186,6 +216,6 @@ mod tests {
             ..ObjectMeta::default()
         };
         assert_eq!(expired(vec![retained_at(1), retained_at(2)], RETENTION_SECONDS + 1), [retained_at(1)]);
-        assert_eq!(expired((1..).take(MAX_RETAINED + 1).map(retained_at).collect(), 0), [retained_at(1)]);
+        assert_eq!(expired((1..).take(257).map(retained_at).collect(), 0), [retained_at(1)]);
     }
 }

@@ -283,6 +283,8 @@ impl TrackedRun {
             let mut syncs = footprint.pending_syncs.iter();
             let stuck = syncs.clone().filter_map(|sync| Some((sync.object.clone(), sync.stuck_at.clone()?)));
             records.stuck_syncs = stuck.take(WorkloadRecords::MAX_BASELINES).collect();
+            records.active_consumers =
+                footprint.active_consumers.iter().take(WorkloadRecords::MAX_CONSUMERS).cloned().collect();
             records.had_hidden_fault = syncs.any(|sync| sync.has_lasting_fault && sync.visibility != Visibility::Pods);
         }
         if let Some(observed) = &mut assessment.workload {

@@ -3,7 +3,7 @@
 pub(crate) mod build;
 pub(crate) mod fingerprint;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -30,6 +30,10 @@ pub struct WorkloadRecords {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = WorkloadRecords::MAX_BASELINES))]
     pub stuck_syncs: BTreeMap<String, String>,
+    /// A hash of each consumer of a Flux source that was not suspended before the update. At most 512.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[schemars(with = "Vec<String>", length(max = WorkloadRecords::MAX_CONSUMERS), inner(length(max = 32)))]
+    pub active_consumers: BTreeSet<String>,
     /// The best state that each update or rollback has reached. At most 256.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = WorkloadRecords::MAX_UPDATES))]
@@ -53,6 +57,8 @@ pub struct WorkloadRecords {
 impl WorkloadRecords {
     /// The maximum number of baselines. With their nodes, they must fit in the assignment.
     pub const MAX_BASELINES: usize = 32;
+    /// The maximum number of active consumers: those of a repository that a whole cluster deploys from, in 10 KiB.
+    pub const MAX_CONSUMERS: usize = 512;
     /// The maximum number of updates: one in each direction for the workloads of the largest charts.
     pub const MAX_UPDATES: usize = 256;
     /// The maximum number of builds: the containers of the largest charts, in about 40 KiB.

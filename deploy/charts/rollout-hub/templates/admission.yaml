@@ -9,13 +9,13 @@ authorizer checks per policy, so a rollout with more than $maxScopes scopes requ
 {{- $maxScopes := 16 }}
 {{- define "rollout-hub.rolloutScopes" -}}
 # Scopes of the old and the new payload. The scope of a cluster-scoped object is its kind. A rollout without a payload
-# belongs to the namespace in its annotation, or else to all namespaces, so that every rollout has a scope. One whose
-# manifests were emptied keeps the scopes of its last objects, which only the controller can write to the status.
-- name: retiredScopes
+# belongs to the namespace in its annotation, or else to all namespaces, so that every rollout has a scope. A rollout
+# also has the scopes of the objects in its clusters, which only the controller can write to the status.
+- name: deployedScopes
   expression: >-
-    oldObject == null || !has(oldObject.status) || !has(oldObject.status.retiredScopes) ? []
-    : (has(oldObject.status.retiredScopes.namespaces) ? oldObject.status.retiredScopes.namespaces : []).map(item, 'namespaces/' + item)
-    + (has(oldObject.status.retiredScopes.kinds) ? oldObject.status.retiredScopes.kinds : []).map(item, 'kinds/' + item)
+    oldObject == null || !has(oldObject.status) || !has(oldObject.status.deployedScopes) ? []
+    : (has(oldObject.status.deployedScopes.namespaces) ? oldObject.status.deployedScopes.namespaces : []).map(item, 'namespaces/' + item)
+    + (has(oldObject.status.deployedScopes.kinds) ? oldObject.status.deployedScopes.kinds : []).map(item, 'kinds/' + item)
 {{- range $name := list "old" "new" }}
 {{- $object := eq $name "old" | ternary "oldObject" "object" }}
 - name: {{ $name }}PayloadScopes
@@ -41,7 +41,7 @@ authorizer checks per policy, so a rollout with more than $maxScopes scopes requ
 - name: {{ $name }}Scopes
   expression: >-
     {{ $object }} == null ? [] : variables.{{ $name }}PayloadScopes.size() > 0 ? variables.{{ $name }}PayloadScopes
-    : variables.retiredScopes.size() > 0 ? variables.retiredScopes
+    : variables.deployedScopes.size() > 0 && variables.oldPayloadScopes.size() == 0 ? variables.deployedScopes
     {{- if eq $name "new" }}
     : oldObject != null && has(object.spec.manifests) && variables.oldPayloadScopes.size() > 0
     && has(oldObject.status) && has(oldObject.status.run) && oldObject.status.run > 0 ? []
@@ -49,8 +49,6 @@ authorizer checks per policy, so a rollout with more than $maxScopes scopes requ
     : ['namespaces/' + (has({{ $object }}.metadata.annotations) && 'rollout.example.com/namespace' in {{ $object }}.metadata.annotations
     ? {{ $object }}.metadata.annotations['rollout.example.com/namespace'] : '*')]
 {{- end }}
-- name: scopes
-  expression: variables.newScopes + variables.oldScopes
 {{- end }}
 {{- define "rollout-hub.scopeVariables" -}}
 # CEL has no loops or sets, so deduplicate by unrolling: remainingN excludes the first N distinct scopes.
@@ -108,14 +106,24 @@ spec:
       && !(has(request.userInfo.groups) && 'system:serviceaccounts:kube-system' in request.userInfo.groups)
   variables:
   {{- include "rollout-hub.rolloutScopes" . | nindent 2 }}
+  - name: scopes
+    expression: variables.newScopes + variables.oldScopes + variables.deployedScopes
   {{- include "rollout-hub.scopeVariables" (dict "maxScopes" $maxScopes "verb" "'deploy'" "operation" "request.operation.lowerAscii() + ' rollout \"' + request.name + '\"'") | nindent 2 }}
   validations:
   {{- include "rollout-hub.scopeValidations" (dict "maxScopes" $maxScopes "verb" "'deploy'" "exemption" "") | trim | nindent 2 }}
+  # RBAC cannot restrict create by name. Roles, dependsOn and alerts refer to names, so a team must not take another's.
+  - expression: >-
+      request.operation != 'CREATE'
+      || authorizer.group('rollout.example.com').resource('clusterscoperollouts').name(object.metadata.name).check('get').allowed()
+    reason: Forbidden
+    messageExpression: >-
+      'user "' + request.userInfo.username + '" may not create rollout "' + object.metadata.name
+      + '": requires verb get on that name; ask an administrator to add it to the resourceNames of your role'
 ---
 {{ include "rollout-hub.policyBinding" (dict "name" (printf "%s-deploy" $name) "root" $) }}
 ---
 # An action must name its creator, who needs the action's verb in every scope that the action lists. The controller
-# rejects an action whose scopes do not match the rollout.
+# rejects an action that does not list every scope that it would change.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -305,6 +313,8 @@ spec:
       !has(object.metadata.ownerReferences) || (has(oldObject.metadata.ownerReferences)
       && object.metadata.ownerReferences.all(owner, owner in oldObject.metadata.ownerReferences))
   {{- include "rollout-hub.rolloutScopes" . | nindent 2 }}
+  - name: scopes
+    expression: variables.newScopes + variables.oldScopes + variables.deployedScopes
   # Otherwise a user could move the rollout to a scope in which the user may approve, remove the approvals there, and
   # move it back.
   - name: scopesPreserved

@@ -134,7 +134,9 @@ fn record_outcome(draft: &mut Draft<'_>, action: &ActionInfo, outcome: ActionOut
     }
     let at = draft.inputs.now;
     let unpublished = &draft.inputs.actions;
-    draft.state.header.handled.push(HandledAction { uid: action.uid.clone(), outcome, message, at }, unpublished);
+    let rejection = crds::ManualRejection::of(&action.spec).filter(|_| outcome == ActionOutcome::Applied);
+    let handled = HandledAction { uid: action.uid.clone(), outcome, message, at, rejection };
+    draft.state.header.handled.push(handled, unpublished);
 }
 
 /// Checks that the action names this rollout and its current scopes. The action's creator was authorized for the scopes

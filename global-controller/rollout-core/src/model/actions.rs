@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{ActionKind, ActionOutcome, RolloutActionSpec, Scopes};
+use crds::{ActionKind, ActionOutcome, ActionRecord, ManualRejection, RolloutActionSpec, Scopes};
 use serde::{Deserialize, Serialize};
 
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
@@ -34,7 +34,7 @@ pub struct ActionMismatch(pub String);
 ///
 /// # Errors
 ///
-/// Fails if the name or the scopes differ.
+/// Fails if the name differs, or a scope is missing.
 pub fn check_action_target(
     action: &RolloutActionSpec,
     name: &RolloutName,
@@ -46,9 +46,9 @@ pub fn check_action_target(
         format!(
             "The action names rollout \"{requested}\", but UID {uid} belongs to rollout \"{name}\". Create an action with the name and UID of the same rollout."
         )
-    } else if action.action != ActionKind::AcceptHub && action.scopes != *scopes {
+    } else if action.action != ActionKind::AcceptHub && !action.scopes.covers(scopes) {
         format!(
-            "The action's scopes (spec.scopes: {}) differ from the rollout's scopes ({scopes}). Use the kubectl plugin to create a new action.",
+            "The action's scopes (spec.scopes: {}) do not include all that it would change ({scopes}). Use the kubectl plugin to create a new action.",
             action.scopes
         )
     } else {
@@ -71,6 +71,9 @@ pub struct HandledAction {
     pub message: String,
     /// The time at which the action was processed.
     pub at: Timestamp,
+    /// What the action has rejected, if it is an abort or a rollback that was applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rejection: Option<ManualRejection>,
 }
 
 /// The outcomes of the last 64 actions, oldest first. An action in the log is never processed again.
@@ -84,6 +87,18 @@ impl ActionLog {
     /// Returns the outcome of an action, or `None` if it was not processed or has been evicted.
     pub fn get(&self, uid: &str) -> Option<&HandledAction> {
         self.0.iter().find(|action| action.uid == uid)
+    }
+
+    /// Returns the last actions for the status, oldest first.
+    pub(crate) fn list_recent(&self) -> Vec<ActionRecord> {
+        let recent = self.0.iter().skip(self.0.len().saturating_sub(ActionRecord::MAX_IN_STATUS)).cloned();
+        let to_record = |HandledAction { uid, outcome, message, rejection, at: _ }| ActionRecord {
+            uid,
+            outcome,
+            message,
+            rejection,
+        };
+        recent.map(to_record).collect()
     }
 
     /// Returns whether the log is empty.

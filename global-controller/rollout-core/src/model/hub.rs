@@ -27,7 +27,7 @@ pub struct HubInfo {
     pub accepted: u64,
     /// The detected hub restore, until an operator accepts it.
     pub restored: Option<HubRestore>,
-    /// The scopes that the rollout changes, according to its spec.
+    /// The scopes that the rollout changes, according to its spec and its published `deployedScopes`.
     pub scopes: Scopes,
     /// The member that represents the hub, if the rollout's objects are on the hub. Its agent acts for all members.
     pub member: Option<HubMember>,

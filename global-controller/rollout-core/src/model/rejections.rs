@@ -1,17 +1,15 @@
 //! What a deleted rollout had rejected, kept for the next rollout of the same objects and clusters (rule 51).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crds::Revision;
+use crds::{Revision, split_off_surplus};
 use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{MemberName, Timestamp};
+use crate::model::retained::owner_of;
 use crate::model::{FailedClusters, RolledBackImages, Target};
-
-/// The maximum number of deleted rollouts whose rejections are retained. Every decision scans this many entries.
-const MAX_RETAINED_ROLLOUTS: usize = 256;
 
 /// The rejections of one deleted rollout. They do not expire, because a revision does not get better with time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,21 +58,11 @@ impl RetainedRejections {
     }
 
     /// Returns the UIDs beyond the limit on rollouts.
-    ///
-    /// The namespace with the most entries loses its oldest first. A team that deletes many rollouts thus cannot make
-    /// the hub forget the rejections of another.
     pub fn surplus(&self) -> Vec<&String> {
         let mut newest_first: Vec<_> = self.0.iter().collect();
         newest_first.sort_by_key(|(_, one)| std::cmp::Reverse(one.since));
-        let mut counts = BTreeMap::<_, usize>::new();
-        let mut ranked = Vec::new();
-        for (uid, one) in newest_first {
-            let count = counts.entry(one.targets.iter().map(|target| &target.namespace).max()).or_default();
-            *count += 1;
-            ranked.push((*count, uid));
-        }
-        ranked.sort_by_key(|(rank, _)| *rank);
-        ranked.into_iter().skip(MAX_RETAINED_ROLLOUTS).map(|(_, uid)| uid).collect()
+        let surplus = split_off_surplus(&mut newest_first, |(_, one)| owner_of(&one.targets));
+        surplus.into_iter().map(|(uid, _)| uid).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{Content, PreviousState, PreviousStateOrigin};
+use crds::{Content, PreviousState, PreviousStateOrigin, split_off_surplus};
 use persistent_map::Map;
 use serde::{Deserialize, Serialize};
 
@@ -12,8 +12,6 @@ use crate::model::Target;
 /// How long a previous state is retained. A week covers a weekend between an uninstall and the next install, and a
 /// revision that has run for longer is unlikely to be the one that a user wants to leave.
 const RETENTION: TimeDelta = TimeDelta::from_days(7);
-/// The maximum number of deleted rollouts whose previous states are retained. Every decision scans this many entries.
-const MAX_RETAINED_ROLLOUTS: usize = 256;
 
 /// The previous state of one member, as a deleted rollout left it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,7 +92,8 @@ impl RetainedStates {
     pub fn expired(&self, now: Timestamp) -> impl Iterator<Item = (&String, &MemberName)> {
         let mut rollouts = self.newest_first();
         let young = rollouts.partition_point(|(_, members)| now < deleted_at(members) + RETENTION);
-        let expired = rollouts.split_off(young.min(MAX_RETAINED_ROLLOUTS));
+        let mut expired = rollouts.split_off(young);
+        expired.extend(split_off_surplus(&mut rollouts, |(_, members)| owner_of(&members.values().next()?.targets)));
         expired.into_iter().flat_map(|(uid, members)| members.keys().map(move |member| (uid, member)))
     }
 
@@ -104,6 +103,11 @@ impl RetainedStates {
         rollouts.sort_by_key(|(_, members)| std::cmp::Reverse(deleted_at(members)));
         rollouts
     }
+}
+
+/// Returns the namespace whose share of the retained records a deleted rollout of these objects uses.
+pub(super) fn owner_of(targets: &BTreeSet<Target>) -> Option<String> {
+    targets.iter().map(|target| &target.namespace).max().cloned()
 }
 
 /// Returns the time at which a rollout was deleted, which all of its states have.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crds::{MeasuredWorkload, ObjectRef, Payload, Scopes};
+use crds::{MeasuredWorkload, ObjectRef, Payload};
 
 use crate::common::{MemberName, ShortList, TimeDelta, Timestamp};
 use crate::model::{Inputs, Removal, RolloutState, Run, Target};
@@ -161,27 +161,4 @@ fn is_workload(object: &ObjectRef) -> bool {
 /// deletes no `ConfigMap` that a workload still uses.
 fn is_renamed_routinely(object: &ObjectRef) -> bool {
     matches!((object.group(), object.kind.as_str()), ("", "ConfigMap" | "Pod") | ("batch", "Job"))
-}
-
-/// Returns the scopes of the objects that a rollout had before its spec listed none (rule 44).
-pub(crate) fn retired_scopes(state: &RolloutState, inputs: &Inputs) -> Option<Scopes> {
-    let is_retired = match inputs.desired.rollout() {
-        Some(rollout) => rollout.payload.as_ref().is_none_or(|payload| payload.content.is_empty()),
-        None => state.run().is_some_and(|run| run.payload.is_empty()),
-    };
-    if !is_retired {
-        return None;
-    }
-    // Members have the objects of the accepted revision, or of a later one that was still in progress.
-    let payloads = state.history.runs.iter().rev().filter_map(|entry| state.history.payloads.get(&entry.revision));
-    let latest = payloads.filter_map(Payload::manifests).find(|manifests| !manifests.objects.is_empty())?;
-    let accepted = state.runs.iter().rev().filter(|run| run.is_accepted()).filter_map(|run| run.payload.manifests());
-    let mut scopes = Scopes::default();
-    for manifests in accepted.filter(|manifests| !manifests.objects.is_empty()).take(1).chain([latest]) {
-        let Scopes { namespaces, kinds } = Scopes::from_objects(&manifests.objects);
-        scopes.kinds.extend(kinds);
-        scopes.namespaces.extend(namespaces.into_iter().chain(manifests.target_namespaces.iter().cloned()));
-    }
-    // The schema has no room for more. The rollout then needs permission in all scopes.
-    (scopes.namespaces.len().max(scopes.kinds.len()) <= 100).then_some(scopes)
 }

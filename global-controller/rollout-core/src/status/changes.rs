@@ -28,7 +28,8 @@ pub fn attribute_change(state: &RolloutState, member: &MemberName, applied: Appl
     };
     let time = started_at.to_time();
     let rollout = state.header.name.to_string();
-    ClusterChange { time, rollout, uid, run, revision, kind, summary, outcome, message, author, notes }
+    let scopes = state.scopes_of(&revision);
+    ClusterChange { time, rollout, uid, run, revision, scopes, kind, summary, outcome, message, author, notes }
 }
 
 /// Returns the entry of the run that made a change. After a store loss, another revision may have the same run number.

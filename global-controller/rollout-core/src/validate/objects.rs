@@ -170,6 +170,12 @@ impl ObjectPass<'_> {
         for namespace in self.summary.target_namespaces.difference(&declared.namespaces) {
             self.problems.add("spec.artifact.namespaces", namespace, "must be listed, because Flux deploys to it");
         }
+        let measured = self.summary.declared_workloads.values().flatten().map(|workload| workload.namespace.clone());
+        let measured = &measured.collect::<std::collections::BTreeSet<_>>() - &self.summary.target_namespaces;
+        for namespace in measured.difference(&declared.namespaces) {
+            let message = format!("must be listed, because {WORKLOADS_ANNOTATION} has a workload in it");
+            self.problems.add("spec.artifact.namespaces", namespace, &message);
+        }
     }
 
     fn check_object(&mut self, field: &str, manifest: &Manifest) {

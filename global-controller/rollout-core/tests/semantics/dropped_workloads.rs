@@ -163,9 +163,9 @@ fn rule_20_empty_payload_retires_the_service_wave_by_wave() {
     assert!(sim.assignments["m01"].spec.manifests.as_ref().unwrap().empty);
     sim.run_to_completion();
     assert_eq!((sim.phase(), sim.claimed_members().len()), (Phase::Succeeded, 0));
-    assert_eq!(sim.status.retired_scopes.as_ref().unwrap().to_string(), "namespaces shop");
+    assert_eq!(sim.status.deployed_scopes.to_string(), "namespaces shop");
     release(&mut sim, deployments(&["web"]));
-    assert_eq!((sim.reason(), &sim.status.retired_scopes), ("done", &None));
+    assert_eq!(sim.reason(), "done");
 }
 
 #[test]

@@ -316,8 +316,13 @@ impl HubRollout {
     }
 
     /// Returns the scopes (namespaces and cluster-scoped kinds) that the spec changes, even if it is invalid.
-    pub fn scopes(&self) -> &Scopes {
-        self.spec.scopes.or_retired(self.status.as_ref())
+    pub fn spec_scopes(&self) -> &Scopes {
+        &self.spec.scopes
+    }
+
+    /// Returns the scopes of the spec, and those in which the members still have objects of an earlier revision.
+    pub fn scopes(&self) -> Scopes {
+        self.spec.scopes.clone().with_deployed(self.status.as_ref())
     }
 
     /// Returns the name under which the rollout shares queues and quotas: its first scope. An author needs permission in

@@ -1,5 +1,7 @@
 //! `/api/v1/clusters/{cluster}/changes`: what rollouts changed on one cluster (rule 78).
 
+use std::sync::Arc;
+
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -13,7 +15,7 @@ use crate::cache::mirror::Mirror;
 use crate::common::clock;
 use crate::common::records::RecoveryCause;
 use crate::server::ErrorResponse;
-use crate::server::auth::visibility::Visibility;
+use crate::server::auth::visibility::{Grants, Visibility};
 use crate::server::view::Text;
 use crate::status::history::changes;
 
@@ -34,6 +36,7 @@ pub(super) struct ChangesQuery {
 pub(super) async fn list_changes(
     State(RouteState { hub, mirror, store, query_permits, .. }): State<RouteState>,
     Extension(visibility): Extension<Visibility>,
+    Extension(grants): Extension<Arc<Grants>>,
     Path(cluster): Path<String>,
     Query(query): Query<ChangesQuery>,
 ) -> Result<Json<Value>, ErrorResponse> {
@@ -50,14 +53,14 @@ pub(super) async fn list_changes(
         }
         let assignments = mirror
             .assignments_of(&cluster)
-            .filter(|(rollout, spec)| visibility.includes_records(rollout, &spec.rollout.uid));
+            .filter(|(rollout, spec)| visibility.includes_uid(rollout, &spec.rollout.uid));
         let pending = assignments.filter_map(|(_, spec)| find_pending(&mirror, spec)).collect();
         let gaps = [agent_gap(&mirror, &cluster, exists), store_gap(&mirror, since), visibility_gap(&visibility)];
         (pending, gaps, exists && may_see(&mirror, &visibility, &cluster))
     };
     let list = changes::list_changes(&store, &cluster, |rollout| visibility.includes(rollout), since, limit).await;
     let mut list = ClusterChanges { pending, ..list.map_err(read_error_response)? };
-    list.changes.retain(|change| visibility.includes_records(&change.rollout, &change.uid));
+    list.changes.retain(|change| grants.may_read(&hub, &mirror, &change.into()));
     if !is_visible && list.changes.is_empty() {
         let message = format!("cluster \"{cluster}\" not found. To list clusters, run: kubectl get memberclusters");
         return Err((StatusCode::NOT_FOUND, message));
@@ -73,7 +76,7 @@ fn may_see(mirror: &Mirror, visibility: &Visibility, cluster: &str) -> bool {
     let states = mirror.rollout_uids().filter_map(|uid| Some(&mirror.rollout(uid)?.state));
     *visibility == Visibility::All
         || states
-            .filter(|state| visibility.includes_records(&state.header.name, &state.header.uid))
+            .filter(|state| visibility.includes_uid(&state.header.name, &state.header.uid))
             .any(|state| state.members.contains_key(cluster) || state.plan.iter().any(|member| member == cluster))
 }
 

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::get;
+use axum::{Extension, Router};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
@@ -25,6 +25,7 @@ use crate::analysis::Sources;
 use crate::cache::Caches;
 use crate::common::fair_pool::NamedSemaphores;
 use crate::context::Context;
+use crate::server::auth::visibility::{Grants, RevisionRef};
 use crate::server::gzip::SharedBody;
 use crate::server::view::{judge_rounds, list_marks};
 use crate::server::{ErrorResponse, rollout_uid};
@@ -100,12 +101,15 @@ pub(super) fn routes(context: &Context) -> Router {
 async fn get_data(
     State(charts): State<Arc<Charts>>,
     Path((name, run, kind)): Path<(String, RunNumber, Kind)>,
+    Extension(grants): Extension<Arc<Grants>>,
     headers: HeaderMap,
 ) -> Result<Response, ErrorResponse> {
     let key = Key { uid: rollout_uid(&charts.caches.hub, &name)?, run, kind };
-    if charts.find_first_number(&key).is_none() {
+    let Some(revision) = charts.read_run(&key, |run| run.revision.clone()) else {
         return Err((StatusCode::NOT_FOUND, format!("run {run} of rollout {name} not found")));
-    }
+    };
+    let Caches { hub, mirror, .. } = &*charts.caches;
+    grants.require_revision(hub, mirror, &RevisionRef::new(&name, &key.uid, &revision))?;
     let tenant = charts.caches.hub.read().rollout(&name).map(|rollout| rollout.tenant()).unwrap_or_default();
     let start = || Arc::clone(&charts).start(key.clone(), tenant);
     let result = charts.results.lock().entry(key.clone()).or_insert_with(start).clone();
@@ -115,8 +119,12 @@ async fn get_data(
 impl Charts {
     /// Returns the number under which a run started. An edit to the strategy gives it a new one.
     fn find_first_number(&self, key: &Key) -> Option<RunNumber> {
+        self.read_run(key, |run| run.id.first_number())
+    }
+
+    fn read_run<T>(&self, key: &Key, read: impl FnOnce(&rollout_core::Run) -> T) -> Option<T> {
         let mirror = self.caches.mirror.read();
-        Some(mirror.rollout(&key.uid)?.state.runs.iter().find(|run| run.number == key.run)?.id.first_number())
+        Some(read(mirror.rollout(&key.uid)?.state.runs.iter().find(|run| run.number == key.run)?))
     }
 
     /// Computes a result, and removes it when it expires. It has its own task, so canceling a request cannot repeat the work.

@@ -1,46 +1,54 @@
 //! `/api/v1/rollouts/{name}/history`: the run history of a rollout, served from this replica's store mirror, and the
 //! payloads of its revisions.
 
-use axum::Json;
+use std::sync::Arc;
+
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use crds::{FullPayload, Revision, RolloutHistory, RunOutcome};
 use rollout_core::{RolloutState, RunHistoryEntry};
 use serde_json::{Value, json};
 
 use super::{RouteState, read_error_response};
+use crate::server::auth::visibility::{Grants, RevisionRef};
 use crate::server::{ErrorResponse, rollout_uid};
 use crate::status::history::to_api_run;
 
-/// Returns the history of a rollout. It is empty if no decision has been made yet.
+/// Returns the history of a rollout, without the revisions that the user may not read. It is empty if no decision has been made yet.
 pub(super) async fn get_history(
     State(RouteState { hub, mirror, .. }): State<RouteState>,
+    Extension(grants): Extension<Arc<Grants>>,
     Path(name): Path<String>,
 ) -> Result<Json<Value>, ErrorResponse> {
     let uid = rollout_uid(&hub, &name)?;
-    let mirror = mirror.read();
-    let stored = mirror.rollout(&uid);
-    Ok(Json(stored.map_or_else(
-        || build_history_page(&RolloutState::new(&name.into(), &uid)),
-        |stored| build_history_page(&stored.state),
-    )))
+    let stored = mirror.read().rollout(&uid).map(|stored| stored.state.clone());
+    let state = stored.unwrap_or_else(|| RolloutState::new(&name.as_str().into(), &uid));
+    let may_read = |revision: &Revision| grants.may_read(&hub, &mirror, &RevisionRef::new(&name, &uid, revision));
+    Ok(Json(build_history_page(&state, may_read)))
 }
 
 /// Returns the full payload of one revision, using a quorum read.
 pub(super) async fn get_payload(
-    State(RouteState { hub, payloads, .. }): State<RouteState>,
+    State(RouteState { hub, mirror, payloads, .. }): State<RouteState>,
+    Extension(grants): Extension<Arc<Grants>>,
     Path((name, revision)): Path<(String, String)>,
 ) -> Result<Json<FullPayload>, ErrorResponse> {
     let uid = rollout_uid(&hub, &name)?;
-    let payload = payloads.get(&uid, &Revision(revision.clone().into())).await.map_err(read_error_response)?;
+    let revision = Revision(revision.into());
+    grants.require_revision(&hub, &mirror, &RevisionRef::new(&name, &uid, &revision))?;
+    let payload = payloads.get(&uid, &revision).await.map_err(read_error_response)?;
     let not_found = || (StatusCode::NOT_FOUND, format!("payload of revision {revision} not found"));
     payload.map(|full| Json((*full).clone())).ok_or_else(not_found)
 }
 
 /// Returns [`RolloutHistory`] with the fields for the dashboard.
-fn build_history_page(state: &RolloutState) -> Value {
-    let mut page = json!(to_api_history(state));
-    for (index, run) in state.history.runs.iter().enumerate() {
+fn build_history_page(state: &RolloutState, may_read: impl Fn(&Revision) -> bool) -> Value {
+    let runs: Vec<_> = state.history.runs.iter().filter(|run| may_read(&run.revision)).collect();
+    let mut history = to_api_history(state, &runs);
+    history.payloads.retain(|revision, _| may_read(revision));
+    let mut page = json!(history);
+    for (index, run) in runs.iter().enumerate() {
         page["runs"][index]["mark"] = json!(find_mark(state, run));
         page["runs"][index]["isRestorable"] = json!(is_restorable(state, &run.revision));
     }
@@ -61,14 +69,14 @@ fn is_restorable(state: &RolloutState, revision: &Revision) -> bool {
     !is_current && state.history.payloads.contains_key(revision)
 }
 
-fn to_api_history(state: &RolloutState) -> RolloutHistory {
+fn to_api_history(state: &RolloutState, runs: &[&RunHistoryEntry]) -> RolloutHistory {
     let RolloutState { header, history, .. } = state;
     RolloutHistory {
         rollout: header.name.to_string(),
         uid: header.uid.clone(),
         accepted_revision: state.accepted_revision().cloned(),
         quarantined_revisions: header.revisions.quarantined().cloned().collect(),
-        runs: history.runs.iter().map(|run| to_api_run(state, run)).collect(),
+        runs: runs.iter().map(|run| to_api_run(state, run)).collect(),
         payloads: history.payloads.clone(),
     }
 }
@@ -110,7 +118,7 @@ mod tests {
         });
         state.record_event(&Revision("7a".into()), rollout_core::RevisionEvent::Failed);
         assert_eq!(
-            build_history_page(&state),
+            build_history_page(&state, |_| true),
             json!({
                 "rollout": "checkout",
                 "uid": "u",

@@ -130,7 +130,7 @@ async fn authorize_plan(
     // The plan describes the runs that are stored under the UID, which the user can choose freely.
     let stored_name = planner.measurer.caches.mirror.read().rollout(&uid).map(|one| one.state.header.name.to_string());
     let denied = |message: String| Err((StatusCode::FORBIDDEN, message));
-    if stored_name.is_some_and(|name| !visibility.includes_records(&name, &uid)) {
+    if stored_name.is_some_and(|name| !visibility.includes_uid(&name, &uid)) {
         return denied("you cannot plan this rollout, because you cannot view it".to_owned());
     }
     let Some(hub) = user_client else { return denied("planning requires a login".to_owned()) };
@@ -140,12 +140,11 @@ async fn authorize_plan(
     Ok(())
 }
 
-/// Returns the scopes of a planned rollout. An empty payload has those of the rollout whose objects it would delete.
+/// Returns the scopes of a planned rollout, and those of the objects that it would delete.
 fn planned_scopes(caches: &Caches, rollout: &crds::ClusterScopeRollout) -> Scopes {
     let scopes = Scopes::from_spec(&rollout.spec);
     let hub = caches.hub.read();
-    let current = hub.rollout_by_uid(&rollout.uid().unwrap_or_default()).filter(|_| scopes.is_empty());
-    current.map_or(scopes, |current| current.scopes().clone())
+    scopes.with_deployed(hub.rollout_by_uid(&rollout.uid().unwrap_or_default()).and_then(|one| one.status.as_ref()))
 }
 
 async fn build_plan(

@@ -1,5 +1,7 @@
 //! `/api/v1/runs`: lists finished runs and returns the details of one run.
 
+use std::sync::Arc;
+
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -9,7 +11,7 @@ use serde_json::Value;
 
 use super::{RouteState, read_error_response};
 use crate::server::ErrorResponse;
-use crate::server::auth::visibility::Visibility;
+use crate::server::auth::visibility::{Grants, Visibility};
 use crate::server::view::build_run_page;
 use crate::status::history;
 
@@ -27,8 +29,9 @@ pub(super) struct RunsQuery {
 }
 
 pub(super) async fn list_runs(
-    State(RouteState { store, query_permits, .. }): State<RouteState>,
+    State(RouteState { hub, mirror, store, query_permits, .. }): State<RouteState>,
     Extension(visibility): Extension<Visibility>,
+    Extension(grants): Extension<Arc<Grants>>,
     Query(query): Query<RunsQuery>,
 ) -> Result<Json<RunList>, ErrorResponse> {
     // The semaphore is never closed.
@@ -38,13 +41,13 @@ pub(super) async fn list_runs(
         |name: &str| visibility.includes(name) && query.rollout.as_ref().is_none_or(|requested| requested == name);
     let result = history::list_runs(&store, should_include, query.before.as_deref(), limit).await;
     let mut list = result.map_err(read_error_response)?;
-    list.runs.retain(|record| visibility.includes_records(&record.rollout, &record.uid));
+    list.runs.retain(|record| grants.may_read(&hub, &mirror, &record.into()));
     Ok(Json(list))
 }
 
 pub(super) async fn get_run(
-    State(RouteState { mirror, store, query_permits, .. }): State<RouteState>,
-    Extension(visibility): Extension<Visibility>,
+    State(RouteState { hub, mirror, store, query_permits, .. }): State<RouteState>,
+    Extension(grants): Extension<Arc<Grants>>,
     Path((uid, run)): Path<(String, i64)>,
 ) -> Result<Json<Value>, ErrorResponse> {
     // The semaphore is never closed.
@@ -56,7 +59,7 @@ pub(super) async fn get_run(
     }
     let not_found = || (StatusCode::NOT_FOUND, format!("run {run} of rollout {uid} not found"));
     run_details
-        .filter(|details| visibility.includes_records(&details.record.rollout, &uid))
+        .filter(|details| grants.may_read(&hub, &mirror, &(&details.record).into()))
         .map(|details| Json(build_run_page(&details)))
         .ok_or_else(not_found)
 }

@@ -185,7 +185,7 @@ impl Authenticator {
     }
 }
 
-/// Adds the user's hub client, name, visibility and session to the request extensions, or rejects the request.
+/// Adds the user's hub client, name, grants, visibility and session to the request extensions, or rejects the request.
 pub(crate) async fn authenticate(
     State(authenticator): State<Authenticator>,
     mut request: Request,
@@ -209,10 +209,14 @@ pub(crate) async fn authenticate(
             extensions.insert(hub_client);
             extensions.insert(username);
             extensions.insert(visibility.clone());
+            extensions.insert(grants);
             extensions.insert(Session { authenticator, token, visibility });
         }
         Some((AuthDecision::Denied(status, message), _)) if !is_public => return (status, message).into_response(),
-        None if !authenticator.login_required => drop(request.extensions_mut().insert(Visibility::All)),
+        None if !authenticator.login_required => {
+            request.extensions_mut().insert(Visibility::All);
+            request.extensions_mut().insert(Arc::new(Grants::All));
+        }
         None if !is_public => {
             return (StatusCode::UNAUTHORIZED, "login required: provide a token for the hub cluster").into_response();
         }

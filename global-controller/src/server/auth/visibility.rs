@@ -1,16 +1,17 @@
 //! Visibility: the rollouts that hub RBAC lets a user see, and the routes that filter by it.
 //!
-//! Rollouts are cluster-scoped, so every team can `get` all of them. The controller also has their earlier payloads and
-//! the logs of their failed pods. That permission alone therefore shows nothing here.
+//! The controller also has the earlier payloads of a rollout and the logs of its failed pods. Permission to `get` all
+//! rollouts therefore shows nothing here, and an earlier revision needs permission in its own scopes (rule 44).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::Result;
-use crds::{NAMESPACES_RESOURCE, Scopes};
+use axum::http::StatusCode;
+use crds::{NAMESPACES_RESOURCE, Revision, Scopes};
 use rollout_client::HubClient;
 
-use crate::cache::SharedHub;
+use crate::cache::{SharedHub, SharedMirror};
 
 /// Routes under `/api/v1/` that filter their response by visibility. All others require access to every rollout.
 const FILTERED_ROUTES: [&str; 7] = ["rollouts", "images", "clusters", "matrix", "runs", "actions", "plan"];
@@ -25,59 +26,139 @@ pub(crate) const REQUIREMENT: &str = "requires the get verb on clusterscoperollo
 #[derive(Clone, Debug)]
 pub(crate) enum Grants {
     All,
-    /// The rollouts that a role names, and those that change nothing outside `scopes`.
-    Limited {
-        names: BTreeSet<String>,
-        scopes: Scopes,
-    },
+    Limited(TeamGrants),
+}
+
+/// The grants of a user who may not see everything.
+#[derive(Clone, Debug)]
+pub(crate) struct TeamGrants {
+    /// The rollouts that a role names.
+    names: BTreeSet<String>,
+    /// Whether the user may get every rollout, and so sees those that change nothing outside `scopes`.
+    may_get_all: bool,
+    scopes: Scopes,
 }
 
 impl Grants {
     /// Reads the user's grants from the hub. Returns `None` if there are none.
     pub async fn of_user(hub_client: &HubClient) -> Result<Option<Self>> {
-        let mut scopes = Scopes::default();
-        if hub_client.can("list", None).await? || hub_client.can("get", None).await? {
-            // Only RBAC can list a user's rules, and another authorizer may have admitted an administrator.
-            if hub_client.can_in_scope("get", NAMESPACES_RESOURCE, "*").await? {
-                return Ok(Some(Self::All));
-            }
-            scopes = hub_client.granted_scopes(&SCOPE_VERBS).await?;
-        }
-        if scopes.namespaces.contains("*") {
+        let may_get_all = hub_client.can("list", None).await? || hub_client.can("get", None).await?;
+        // Only RBAC can list a user's rules, and another authorizer may have admitted an administrator.
+        if may_get_all && hub_client.can_in_scope("get", NAMESPACES_RESOURCE, "*").await? {
             return Ok(Some(Self::All));
         }
         let names = hub_client.gettable_rollout_names().await?;
-        let has_grants = !names.is_empty() || scopes != Scopes::default();
-        Ok(has_grants.then_some(Self::Limited { names, scopes }))
+        if !may_get_all && names.is_empty() {
+            return Ok(None);
+        }
+        let scopes = hub_client.granted_scopes(&SCOPE_VERBS).await?;
+        if may_get_all && scopes.namespaces.contains("*") {
+            return Ok(Some(Self::All));
+        }
+        let has_grants = !names.is_empty() || !scopes.is_empty();
+        Ok(has_grants.then_some(Self::Limited(TeamGrants { names, may_get_all, scopes })))
     }
 
     /// Returns the rollouts that these grants show now.
     pub fn resolve(&self, hub: &SharedHub) -> Visibility {
-        let Self::Limited { names, scopes } = self else { return Visibility::All };
-        let mut rollouts = BTreeMap::new();
-        for (name, rollout) in hub.read().rollouts() {
-            if is_within(rollout.scopes(), scopes) {
-                rollouts.insert(name.clone(), Some(rollout.metadata.uid.clone().unwrap_or_default()));
+        let Self::Limited(TeamGrants { names, may_get_all, scopes }) = self else { return Visibility::All };
+        let hub = hub.read();
+        let uid_of = |name: &str| hub.rollout(name)?.metadata.uid.clone();
+        let mut rollouts: BTreeMap<_, _> = names.iter().map(|name| (name.clone(), uid_of(name))).collect();
+        if *may_get_all {
+            let own = hub.rollouts().filter(|(_, rollout)| is_within(&rollout.scopes(), scopes));
+            rollouts.extend(own.map(|(name, rollout)| (name.clone(), rollout.metadata.uid.clone())));
+        }
+        Visibility::Only(Arc::new(rollouts))
+    }
+
+    /// Returns true if the user may read the payload, runs and changes of a revision. Its rollout may have been deleted.
+    pub fn may_read(&self, hub: &SharedHub, mirror: &SharedMirror, revision: &RevisionRef<'_>) -> bool {
+        let Self::Limited(team) = self else { return true };
+        let RevisionRef { rollout, uid, revision, recorded_scopes } = *revision;
+        let current = hub.read().rollout_by_uid(uid).cloned();
+        let mut scopes = recorded_scopes.cloned().unwrap_or_default();
+        if let Some(stored) = mirror.read().rollout(uid).filter(|_| scopes.is_empty()) {
+            scopes = stored.state.scopes_of(revision);
+            // Emptied manifests belong to the owners of the last objects.
+            if stored.state.history.payloads.get(revision).is_some_and(crds::Payload::is_empty) {
+                scopes = current.as_ref().map(|current| current.scopes()).unwrap_or_default();
             }
         }
-        rollouts.extend(names.iter().map(|name| (name.clone(), None)));
-        Visibility::Only(Arc::new(rollouts))
+        // A role that names a rollout shows its spec anyway.
+        let granted = match current.filter(|_| team.names.contains(rollout)) {
+            Some(current) => current.spec_scopes().clone(),
+            None => Scopes::default(),
+        };
+        let granted = Scopes {
+            namespaces: &granted.namespaces | &team.scopes.namespaces,
+            kinds: &granted.kinds | &team.scopes.kinds,
+        };
+        (team.may_get_all || team.names.contains(rollout)) && is_within(&scopes, &granted)
+    }
+
+    /// Like [`Self::may_read`], but returns the response for a user who may not.
+    pub fn require_revision(
+        &self,
+        hub: &SharedHub,
+        mirror: &SharedMirror,
+        revision: &RevisionRef<'_>,
+    ) -> Result<(), (StatusCode, String)> {
+        if self.may_read(hub, mirror, revision) {
+            return Ok(());
+        }
+        let message = format!(
+            "you cannot read revision {} of rollout {}, or it does not exist: requires a verb such as get or deploy on each \
+             namespace of that revision. Ask a user who has it",
+            revision.revision.short(),
+            revision.rollout
+        );
+        Err((StatusCode::FORBIDDEN, message))
+    }
+}
+
+/// A revision of one rollout.
+#[derive(Clone, Copy)]
+pub(crate) struct RevisionRef<'a> {
+    pub rollout: &'a str,
+    pub uid: &'a str,
+    pub revision: &'a Revision,
+    /// The scopes that a record of the revision has. They outlast its payload.
+    pub recorded_scopes: Option<&'a Scopes>,
+}
+
+impl<'a> RevisionRef<'a> {
+    pub fn new(rollout: &'a str, uid: &'a str, revision: &'a Revision) -> Self {
+        Self { rollout, uid, revision, recorded_scopes: None }
+    }
+}
+
+impl<'a> From<&'a crds::RunRecord> for RevisionRef<'a> {
+    fn from(record: &'a crds::RunRecord) -> Self {
+        Self { recorded_scopes: Some(&record.scopes), ..Self::new(&record.rollout, &record.uid, &record.run.revision) }
+    }
+}
+
+impl<'a> From<&'a crds::ClusterChange> for RevisionRef<'a> {
+    fn from(change: &'a crds::ClusterChange) -> Self {
+        Self { recorded_scopes: Some(&change.scopes), ..Self::new(&change.rollout, &change.uid, &change.revision) }
     }
 }
 
 /// Returns true if a rollout has scopes, and all of them are granted.
 fn is_within(changed: &Scopes, granted: &Scopes) -> bool {
-    *changed != Scopes::default()
-        && changed.namespaces.is_subset(&granted.namespaces)
-        && (granted.kinds.contains("*") || changed.kinds.is_subset(&granted.kinds))
+    let is_granted =
+        |changed: &BTreeSet<_>, granted: &BTreeSet<String>| granted.contains("*") || changed.is_subset(granted);
+    !changed.is_empty()
+        && is_granted(&changed.namespaces, &granted.namespaces)
+        && is_granted(&changed.kinds, &granted.kinds)
 }
 
 /// The set of rollouts that a user may see.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Visibility {
     All,
-    /// Only the named rollouts, and only the members that they include. A name has a UID unless a role grants the name
-    /// itself, because a deleted rollout of that name may have been another team's.
+    /// Only the named rollouts, and only the members that they include. A name has a UID while its rollout exists.
     Only(Arc<BTreeMap<String, Option<String>>>),
 }
 
@@ -90,11 +171,11 @@ impl Visibility {
         }
     }
 
-    /// Returns true if the user may see the records of a rollout that may have been deleted.
-    pub fn includes_records(&self, rollout: &str, uid: &str) -> bool {
+    /// Returns true if the user may see the current state of this rollout. A deleted one of that name may be another team's.
+    pub fn includes_uid(&self, rollout: &str, uid: &str) -> bool {
         match self {
             Self::All => true,
-            Self::Only(rollouts) => rollouts.get(rollout).is_some_and(|own| own.as_ref().is_none_or(|own| own == uid)),
+            Self::Only(rollouts) => rollouts.get(rollout).is_some_and(|own| own.as_deref() == Some(uid)),
         }
     }
 

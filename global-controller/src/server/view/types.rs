@@ -226,7 +226,7 @@ impl RolloutView {
         Self {
             name: object.name_any(),
             labels: object.labels().clone(),
-            namespaces: object.scopes().namespaces.clone(),
+            namespaces: object.scopes().namespaces,
             state: rollout_state(&status, conditions),
             outlooks: BTreeMap::new(),
             degraded: message_if_true(&status, conditions, "Degraded").cloned(),

@@ -39,6 +39,7 @@ pub(crate) fn run_record(state: &RolloutState, run: &RunHistoryEntry) -> RunReco
         uid: header.uid.clone(),
         run: to_api_run(state, run),
         payload: history.payloads.get(&run.revision).map(payload_lines).unwrap_or_default(),
+        scopes: state.scopes_of(&run.revision),
         members: if has_plan { state.plan.len() } else { 0 },
     }
 }

@@ -62,7 +62,7 @@ pub(crate) fn build_record(
     let address = |mut notification: RolloutNotification| {
         // A hold can be about a spec that has no run, or that differs from the run.
         if notification.event == NotificationEvent::OnHold {
-            notification.namespaces.extend(object.iter().flat_map(|object| object.scopes().namespaces.clone()));
+            notification.namespaces.extend(object.iter().flat_map(|object| object.scopes().namespaces));
         }
         let accepting = receivers.iter().filter(|receiver| receiver.accepts(&notification));
         let receivers: BTreeSet<String> = accepting.map(|receiver| receiver.name.clone()).collect();

@@ -43,7 +43,7 @@ fn needs_other_object(rollout: &ClusterScopeRollout) -> bool {
 
 /// Returns whether the hold ends within the grace period. The output of an apply does not show whether those objects changed.
 async fn leaves_hold(hub: &HubClient, applied: &ClusterScopeRollout) -> Result<bool> {
-    let mut rollout_watcher = RolloutWatcher::new(hub, Some(&applied.name_any()), None).await?;
+    let mut rollout_watcher = RolloutWatcher::new(hub, &applied.name_any()).await?;
     let change = async {
         while let Some(RolloutEvent::Applied(rollout)) = rollout_watcher.next().await {
             if waiting_reason(&rollout) != waiting_reason(applied) {

@@ -11,7 +11,7 @@ use crate::common::{RunId, RunNumber};
 use crate::decide::draft::Draft;
 use crate::decide::reject::{quarantine, reject, reject_accepted};
 use crate::holds::may_end_phase;
-use crate::model::{ActionInfo, Cause, EventKind};
+use crate::model::{ActionInfo, Cause, EventKind, check_action_target};
 use crate::planning::image_holds::record_rolled_back_images;
 use crate::progress::view::RolloutView;
 use crate::status::reason::waiting_on;
@@ -46,7 +46,10 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
         RollbackEffect::AlreadyRejected => {
             return Ok(ActionProgress::Repeated(format!("Revision {} is already rejected.", revision.short())));
         }
-        RollbackEffect::RejectRevision => return Ok(reject_without_run(draft, action)),
+        RollbackEffect::RejectRevision => {
+            check_restored_scopes(draft, action)?;
+            return Ok(reject_without_run(draft, action));
+        }
         RollbackEffect::RejectRun(run) => run,
     };
     // If v2 was rolled back in run 4 and retried as run 6, a late action for run 4 must not reject run 6.
@@ -60,11 +63,19 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
     if !run.is_accepted() {
         return Ok(abort(draft, id, action));
     }
+    check_restored_scopes(draft, action)?;
     draft.state.header.rebuilt_at = None;
     let message = format!("requested {}", format_author(action));
     let effect = reject_accepted(draft, id, Cause::User(action.spec.user.clone()), &message);
     record_rolled_back_images(&mut draft.state, revision, draft.inputs);
     Ok(ActionProgress::Applied(effect))
+}
+
+/// Checks that the action's creator was authorized for the earlier revisions that members would return to (rule 44).
+fn check_restored_scopes(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
+    let state = &draft.state;
+    let restored = state.rollback_scopes(&state.deployed_scopes());
+    check_action_target(&action.spec, &state.header.name, &restored).map_err(|mismatch| Rejection(mismatch.0))
 }
 
 /// Rejects a revision whose run is no longer kept, although members may still have it.

@@ -49,7 +49,7 @@ impl PayloadReader<'_> {
         revisions: BTreeSet<&Revision>,
         payloads: &mut Payloads,
     ) -> Result<(), ErrorResponse> {
-        let on_hub = self.caches.hub.read().rollout_by_uid(uid).map(|rollout| rollout.scopes().clone());
+        let on_hub = self.caches.hub.read().rollout_by_uid(uid).map(|rollout| rollout.scopes());
         let is_stored = self.caches.mirror.read().rollout(uid).is_some();
         if let Some(scopes) = on_hub.or_else(|| is_stored.then(Scopes::unknown)) {
             self.authorize(&scopes, None).await?;
@@ -63,12 +63,7 @@ impl PayloadReader<'_> {
             else {
                 continue;
             };
-            let scopes = full.payload.manifests().map(|manifests| {
-                let mut scopes = Scopes::from_objects(&manifests.objects);
-                scopes.namespaces.extend(manifests.target_namespaces.iter().cloned());
-                scopes
-            });
-            self.authorize(&scopes.unwrap_or_default(), full.payload.artifact()).await?;
+            self.authorize(&Scopes::from_payload(&full.payload), full.payload.artifact()).await?;
             payloads.insert(revision.clone(), (full, bundle));
         }
         Ok(())

@@ -14,19 +14,21 @@ use rollout_core::{MemberName, Rollout, RunNumber, Transition, transitions};
 use super::diff::{Payloads, compute_diffs, previous_revisions};
 use super::payloads::MAX_REVISIONS;
 use super::planner::Planner;
-use crate::cache::Snapshot;
+use crate::cache::{Caches, Snapshot};
+use crate::server::auth::visibility::{Grants, RevisionRef};
 use crate::server::guard::is_local;
 use crate::server::{ErrorResponse, rollout_uid};
 
 /// Returns the diffs, largest group of members first.
 ///
-/// Whoever sees a rollout can read its inline payloads. Artifacts and the values of variables require the deploy verb, as
+/// Whoever may read the revisions can read their inline payloads. Artifacts and the values of variables require the deploy verb, as
 /// in a plan (rule 63).
 pub(super) async fn get_diff(
     State(planner): State<Planner>,
     Path((name, number)): Path<(String, RunNumber)>,
     ConnectInfo(client_address): ConnectInfo<SocketAddr>,
     user_client: Option<Extension<HubClient>>,
+    Extension(grants): Extension<Arc<Grants>>,
     headers: HeaderMap,
 ) -> Result<Json<Vec<PlannedDiff>>, ErrorResponse> {
     let caches = Arc::clone(&planner.measurer.caches);
@@ -37,6 +39,14 @@ pub(super) async fn get_diff(
     let StageChange { revision, is_restricted, transitions } = planner.pool.run(&[&uid], find).await?;
     let previous = previous_revisions(&transitions).into_iter().filter(|other| **other != revision);
     let revisions: BTreeSet<&Revision> = previous.take(MAX_REVISIONS - 1).chain([&revision]).collect();
+    let Caches { hub, mirror, .. } = &*planner.measurer.caches;
+    // A previous revision that is no longer stored reveals nothing.
+    let is_stored = |revision: &Revision| {
+        mirror.read().rollout(&uid).is_some_and(|stored| !stored.state.scopes_of(revision).is_empty())
+    };
+    for revision in revisions.iter().filter(|revision| is_stored(revision)) {
+        grants.require_revision(hub, mirror, &RevisionRef::new(&name, &uid, revision))?;
+    }
     let mut payloads = Payloads::new();
     if is_restricted {
         let reader = planner.reader(user_client.as_deref(), is_local(client_address, &headers));
