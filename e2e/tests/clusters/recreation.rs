@@ -43,6 +43,31 @@ fn rule_51_manifests_are_restored_under_any_name() {
 }
 
 #[test]
+fn rule_51_previous_state_survives_another_rollout_with_its_name() {
+    RECREATION.run(async |playground| {
+        let name = "again-taken";
+        let at_once = "{maxConcurrency: 2, minReadySeconds: 0, canary: {steps: [{setWeight: 100}]}}";
+        let config_map = |name: &str, tag: &str| {
+            let metadata = format!("{{namespace: shop, name: {name}, labels: {{test: again}}}}");
+            format!("manifests: [{{apiVersion: v1, kind: ConfigMap, metadata: {metadata}, data: {{tag: {tag}}}}}]")
+        };
+        let get = ["-n", "shop", "get", "cm", name, "-o=jsonpath={.data.tag}"];
+        apply(playground, &rollout(name, &config_map(name, "v1"), at_once)).await;
+        wait_for_phase(playground, name, Phase::Succeeded).await;
+        run_and_delete(playground, name, &config_map(name, "v2")).await;
+        apply(playground, &rollout(name, &config_map("again-unrelated", "v1"), at_once)).await;
+        wait_for_phase(playground, name, Phase::Succeeded).await;
+
+        run_until_pause(playground, "again-moved", &config_map(name, "v2")).await;
+        playground.plugin().ok(&["abort", "again-moved", "--reason", "test"]).await.unwrap();
+        wait_for_phase(playground, "again-moved", Phase::RolledBack).await;
+        for member in [EAST, WEST] {
+            assert_eq!(kubectl_on(playground, member, &get).await, "v1");
+        }
+    });
+}
+
+#[test]
 #[ignore = "make test-long"]
 fn rule_30_serving_pods_are_not_rolled_back() {
     RECREATION.run(async |playground| {

@@ -1,5 +1,8 @@
 //! Two teams on one hub. Each has full control of its own rollouts and none over the other's.
 
+mod isolation;
+mod queries;
+
 use crds::{ClusterScopeRollout, Phase, Scopes};
 use e2e::kubectl::{Kubectl, Output};
 use e2e::playground::Playground;
@@ -165,7 +168,7 @@ subjects: [{kind: ServiceAccount, namespace: default, name: shop-team}]
 fn rule_44_example_role_reads_and_plans_only_its_own_rollouts() {
     shared::THREE.run(async |playground| {
         let hub = playground.kubectl();
-        let roles = format!("{}{EXAMPLE_TEAM}", include_str!("../../../examples/rbac.yaml"));
+        let roles = format!("{}{EXAMPLE_TEAM}", include_str!("../../../examples/rbac.yaml")).replace("cart]", "own]");
         hub.apply_server_side(&roles).await.unwrap();
         let strategy = "{minReadySeconds: 0, canary: {steps: [{setWeight: 100}], soak: 0}}";
         let own = |image| rollout("own", &format!("targetClusters: [{MEMBER}]"), image, strategy);
@@ -197,8 +200,10 @@ fn rule_44_example_role_reads_and_plans_only_its_own_rollouts() {
             let output = shell.run(&command(text)).await;
             assert!(output.contains(expected) && !output.contains("foreign"), "{text}: {output}");
         }
-        for text in ["history foreign", "plan foreign", "undo foreign"] {
-            assert_contains_all(&shell.run(&format!("! {}", command(text))).await, &["(403)"]);
+        for (text, expected) in
+            [("history foreign", "(403)"), ("plan foreign", "forbidden"), ("undo foreign", "forbidden")]
+        {
+            assert_contains_all(&shell.run(&format!("! {}", command(text))).await, &[expected]);
         }
         wait_for_image(playground, MEMBER, V1).await;
         hub.ok_with_input(&["delete", "-f", "-"], &roles).await.unwrap();

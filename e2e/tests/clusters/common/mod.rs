@@ -23,6 +23,7 @@ mod memory;
 pub mod pods;
 pub mod receiver;
 pub mod registry;
+pub mod routes;
 pub mod shared;
 pub mod stack;
 

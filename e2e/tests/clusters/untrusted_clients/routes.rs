@@ -1,7 +1,6 @@
 //! The access matrix of routes and callers.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
 
 use crds::{
     AGENT_API_LEVEL, AgentInfo, Heartbeat, Heartbeats, MemberQueryResponse, Phase, RegisterRequest, RenewRequest,
@@ -144,40 +143,13 @@ fn operations_routes() -> Vec<Route<4>> {
 /// Fails if a route is missing from the matrices above.
 #[test]
 fn matrix_covers_every_route() {
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut routes = BTreeSet::new();
-    for part in ["global-controller/src", "libs/rollout-client/src", "libs/store/src"] {
-        for file in source_files(&sources.join(part)) {
-            let text = std::fs::read_to_string(&file).unwrap();
-            let product_code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-            routes.extend(
-                product_code.split(".route(\"").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_owned())),
-            );
-        }
-    }
-    assert!(routes.len() > 30, "{routes:?}");
+    let mut routes = crate::common::routes::list_routes();
     // Static dashboard files are served from a list and all behave the same.
     routes.extend(["/", "/app.js"].map(str::to_owned));
     let mut matrix_routes: BTreeSet<_> = agent_routes().iter().map(|route| route.path.to_owned()).collect();
     matrix_routes
         .extend(dashboard_routes(&json!({})).iter().chain(&operations_routes()).map(|route| route.path.to_owned()));
     assert_eq!(routes, matrix_routes);
-}
-
-/// Returns the Rust source files under a directory, excluding tests.
-fn source_files(dir: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            found.extend(source_files(&path));
-        } else if path.extension().is_some_and(|extension| extension == "rs")
-            && !path.to_string_lossy().ends_with("_test.rs")
-        {
-            found.push(path);
-        }
-    }
-    found
 }
 
 /// Sends every request as every caller and fails with a list of all unexpected responses.

@@ -42,13 +42,15 @@ pub fn check_action_target(
 ) -> Result<(), ActionMismatch> {
     let requested = &action.rollout.name;
     let uid = &action.rollout.uid;
+    // A rollout without scopes takes an action that lists none, which needs permission in all scopes.
+    let is_authorized = action.scopes.covers(scopes) && action.scopes.is_empty() == scopes.is_empty();
     let message = if name != requested {
         format!(
             "The action names rollout \"{requested}\", but UID {uid} belongs to rollout \"{name}\". Create an action with the name and UID of the same rollout."
         )
-    } else if action.action != ActionKind::AcceptHub && !action.scopes.covers(scopes) {
+    } else if action.action != ActionKind::AcceptHub && !is_authorized {
         format!(
-            "The action's scopes (spec.scopes: {}) do not include all that it would change ({scopes}). Use the kubectl plugin to create a new action.",
+            "The action's scopes (spec.scopes: {}) differ from those that it would change ({scopes}). Use the kubectl plugin to create a new action.",
             action.scopes
         )
     } else {

@@ -74,7 +74,7 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
 /// Checks that the action's creator was authorized for the earlier revisions that members would return to (rule 44).
 fn check_restored_scopes(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
     let state = &draft.state;
-    let restored = state.rollback_scopes(&state.deployed_scopes());
+    let restored = state.rollback_scopes(&state.deployed_scopes()).union(&draft.inputs.hub.scopes);
     check_action_target(&action.spec, &state.header.name, &restored).map_err(|mismatch| Rejection(mismatch.0))
 }
 
