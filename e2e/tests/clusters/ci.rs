@@ -67,12 +67,13 @@ fn ci_examples_diff_apply_and_wait_as_the_team() {
         std::fs::create_dir_all(&dir).unwrap();
         let shell = Shell::with_tools(&dir).await.with_env("GOGC", "off");
         let admin = shell.with_env("KUBECONFIG", playground.hub().kubeconfig());
-        hub.apply_server_side(&read("examples/rbac.yaml")).await.unwrap();
+        let names = "[checkout, ci-images, ci-foreign, ci-a, ci-b, ci-artifact]";
+        hub.apply_server_side(&read("examples/rbac.yaml").replace("[checkout, cart]", names)).await.unwrap();
         let guide = read("docs/guides/ci.md");
         assert_contains_all(&guide, &[&read(GITHUB), &read(GITLAB)]);
         let block = |text: &str| shell_blocks(&guide).into_iter().find(|block| block.contains(text)).unwrap();
         admin.run(block("ci.kubeconfig")).await;
-        admin.run(block("create clusterrole rollout-reader")).await;
+        admin.run(&block("create clusterrole rollout-reader").replace("checkout", "ci-images")).await;
 
         let commit = |file: &str, rollout: &str| Pipeline::new(&shell, playground, file, rollout);
         check_images(playground, commit).await;

@@ -66,7 +66,7 @@ fn rule_77_freeze_withholds_updates_while_a_failing_member_rolls_back() {
 }
 
 fn roles_and_policies() -> String {
-    [EXAMPLE, TENANT_ROLES, ORDINARY].join("---\n")
+    [EXAMPLE, &TENANT_ROLES.replace("cart]", "during-freeze]"), ORDINARY].join("---\n")
 }
 
 async fn create_roles_and_policies(playground: &Playground) {

@@ -47,6 +47,7 @@ fn rule_72_75_tenant_reaches_production_only_through_the_required_strategy() {
             .replace("metadata: {name: checkout}", &format!("metadata: {{name: {NAME}, labels: {{env: staging}}}}"));
         let [strategy, policy, rollout] = example.split("---\n").collect::<Vec<_>>()[..] else { panic!("{example}") };
         let roles = read_example("rbac.yaml").replace("deploy, approve, abort, retry, resume", "deploy");
+        let roles = roles.replace("checkout", NAME);
         let inline = rollout.replace(REFERENCE, &format!("rolloutStrategy: {AT_ONCE}"));
         apply(playground, &[policy, &object("RolloutStrategy", "fast", AT_ONCE), &roles].join("---\n")).await;
         tokio::join!(

@@ -123,9 +123,8 @@ fn print_result(operation: Operation<'_>, message: &str) {
 
 async fn run_many(hub: &HubClient, selection: &Selection, operation: Operation<'_>) -> Result<ExitCode> {
     let names = select_names(hub, selection).await?;
-    let earlier = operation.list_earlier_rollbacks(hub).await?;
     let rollouts = fetch_selected(hub, selection, operation, names).await?;
-    let rows = plan_each(rollouts, async |rollout| operation.plan(rollout, &earlier)).await;
+    let rows = plan_each(rollouts, async |rollout| operation.plan(rollout)).await;
     execute(hub, selection, operation, rows).await
 }
 

@@ -37,11 +37,10 @@ pub(super) async fn roll_back_image(
 
     let request = ActionRequest::Rollback { revision: None, uninstall: false };
     let operation = Operation::Action { request, reason: &options.reason, wait: options.wait };
-    let earlier = operation.list_earlier_rollbacks(hub).await?;
     let rollouts = fetch_selected(hub, selection, operation, names).await?;
     let rows = plan_each(rollouts, async |rollout| {
         let name = &rollout.name_any();
-        let mut plan = operation.plan(rollout, &earlier)?;
+        let mut plan = operation.plan(rollout)?;
         if !matches!(plan.effect, Effect::Skip(_)) || search.rollouts.get(name).is_some_and(may_run) {
             let history = get_history(controller_url, name).await?;
             plan.details = list_removed_images(rollout, &history, &plan.revision, text)?;

@@ -2,16 +2,14 @@
 
 use std::fmt;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use crds::{
-    ActionKind, ActionOutcome, ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Reason, Revision, RolloutAction,
-    RolloutActionSpec, RunStatus,
+    ActionKind, ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Reason, Revision, RolloutActionSpec, RunStatus,
 };
 use kube::ResourceExt as _;
-use kube::api::ListParams;
-use rollout_client::action::{ActionRequest, fetch_rollout, is_observed, outcome};
+use rollout_client::action::{ActionRequest, fetch_rollout, is_observed};
 use rollout_client::revision::{format_revision, spec_revision, version_in_status};
-use rollout_client::{HubClient, pause, run, with_timeout};
+use rollout_client::{HubClient, pause, run};
 
 use crate::commands::action::WaitOptions;
 
@@ -91,16 +89,18 @@ impl Operation<'_> {
         !matches!(request, ActionRequest::Approve { .. } | ActionRequest::Expedite { .. } | ActionRequest::Retry { .. })
     }
 
-    /// Returns the rollbacks and aborts that had the same reason, if this is one that names no revision. They show that
-    /// the command is being repeated, perhaps after a hotfix.
-    pub(super) async fn list_earlier_rollbacks(self, hub: &HubClient) -> Result<Vec<RolloutActionSpec>> {
-        let Self::Action { request, reason, .. } = self else { return Ok(Vec::new()) };
+    /// Returns the revisions that were rolled back for the same reason, if this is a rollback or an abort that names none.
+    /// They show that the command is being repeated, perhaps after a hotfix.
+    fn list_earlier_rollbacks(self, rollout: &ClusterScopeRollout) -> Vec<&Revision> {
+        let Self::Action { request, reason, .. } = self else { return Vec::new() };
         if !matches!(request, ActionRequest::Abort { revision: None } | ActionRequest::Rollback { revision: None, .. })
         {
-            return Ok(Vec::new());
+            return Vec::new();
         }
-        let list = with_timeout(hub.actions().list(&ListParams::default())).await;
-        select_rollbacks(list.map(|list| list.items), reason)
+        let hash = crds::short_sha256(reason);
+        let actions = rollout.status.iter().flat_map(|status| &status.recent_actions);
+        let rejections = actions.filter_map(|action| action.rejection.as_ref());
+        rejections.filter(|rejection| rejection.reason_hash == hash).map(|rejection| &rejection.revision).collect()
     }
 
     pub(super) async fn fetch(self, hub: &HubClient, name: &str) -> Result<ClusterScopeRollout> {
@@ -110,7 +110,8 @@ impl Operation<'_> {
         }
     }
 
-    pub(super) fn plan(self, rollout: &ClusterScopeRollout, earlier: &[RolloutActionSpec]) -> Result<Plan> {
+    pub(super) fn plan(self, rollout: &ClusterScopeRollout) -> Result<Plan> {
+        let earlier = &self.list_earlier_rollbacks(rollout);
         let mut action = None;
         let effect = match self {
             Self::Pause if rollout.spec.paused => Effect::Skip("already paused"),
@@ -139,20 +140,6 @@ impl Operation<'_> {
     }
 }
 
-/// Returns the rollbacks and aborts with this reason that were not rejected. Fails if the actions could not be listed.
-fn select_rollbacks(actions: Result<Vec<RolloutAction>>, reason: &str) -> Result<Vec<RolloutActionSpec>> {
-    let actions = actions.context(
-        "nothing was changed: cannot check for earlier rollbacks, so this one could undo a fix. Try again, or name a \
-         single rollout",
-    )?;
-    Ok(actions
-        .into_iter()
-        .filter(|action| outcome(action).0 != ActionOutcome::Rejected)
-        .map(|action| action.spec)
-        .filter(|spec| spec.reason == reason && matches!(spec.action, ActionKind::Abort | ActionKind::Rollback))
-        .collect())
-}
-
 /// Returns why there is no run to build an action for. A selector usually matches such rollouts too.
 fn find_skip_reason(request: ActionRequest<'_>, rollout: &ClusterScopeRollout) -> Option<&'static str> {
     let status = &rollout.status.clone().unwrap_or_default();
@@ -168,11 +155,7 @@ fn find_skip_reason(request: ActionRequest<'_>, rollout: &ClusterScopeRollout) -
     }
 }
 
-fn plan_action(
-    rollout: &ClusterScopeRollout,
-    spec: &RolloutActionSpec,
-    earlier: &[RolloutActionSpec],
-) -> Result<Effect> {
+fn plan_action(rollout: &ClusterScopeRollout, spec: &RolloutActionSpec, earlier: &[&Revision]) -> Result<Effect> {
     let status = &rollout.status.clone().unwrap_or_default();
     let is_available = status.actions_of(&spec.revision).contains(&spec.action);
     Ok(match spec.action {
@@ -213,7 +196,7 @@ fn plan_rollback(
     rollout: &ClusterScopeRollout,
     status: &ClusterScopeRolloutStatus,
     spec: &RolloutActionSpec,
-    earlier: &[RolloutActionSpec],
+    earlier: &[&Revision],
 ) -> Result<Effect> {
     if find_run(status, spec).is_none() {
         let is_abort = spec.action == ActionKind::Abort;
@@ -228,11 +211,10 @@ fn plan_rollback(
         let has_succeeded = status.phase == Some(Phase::Succeeded);
         ensure!(!is_abort || !has_succeeded, "not stopped, because it has succeeded. To roll it back, use rollback");
     }
-    if let Some(first) = earlier.iter().find(|one| one.rollout.uid == spec.rollout.uid && one.revision != spec.revision)
-    {
+    if let Some(first) = earlier.iter().find(|revision| ***revision != spec.revision) {
         bail!(
             "{} was already rolled back for this reason, so {} may be the fix. To roll it back too, use another --reason",
-            format_revision(status, &first.revision),
+            format_revision(status, first),
             format_revision(status, &spec.revision)
         );
     }
@@ -273,12 +255,18 @@ mod tests {
     fn repeated_rollback_takes_back_no_other_revision() {
         let rollback = action(ActionRequest::Rollback { revision: None, uninstall: false });
         let accepted = rollout(|revision| json!({"rollback": {"revision": revision, "previousRevision": "aaaaaaa"}}));
-        let plan = rollback.plan(&accepted, &[]).unwrap();
+        let plan = rollback.plan(&accepted).unwrap();
         assert_eq!(plan.effect, Effect::RollBackTo("aaaaaaa".to_owned()));
         let rejected = rollout(|revision| json!({"quarantinedRevisions": [revision]}));
-        assert!(matches!(rollback.plan(&rejected, &[]).unwrap().effect, Effect::Skip(_)));
-        let before_hotfix = RolloutActionSpec { revision: Revision("bad".into()), ..plan.action.unwrap() };
-        assert!(rollback.plan(&accepted, &[before_hotfix]).is_err());
+        assert!(matches!(rollback.plan(&rejected).unwrap().effect, Effect::Skip(_)));
+        let Operation::Action { reason, .. } = rollback else { panic!("not an action") };
+        for (earlier_reason, is_repeated) in [(reason, true), ("another incident", false)] {
+            let rejection = json!({"revision": "bad", "reasonHash": crds::short_sha256(earlier_reason)});
+            let earlier = json!({"uid": "a", "outcome": "Applied", "rejection": rejection});
+            let mut fixed = accepted.clone();
+            fixed.status.as_mut().unwrap().recent_actions = vec![serde_json::from_value(earlier).unwrap()];
+            assert_eq!(rollback.plan(&fixed).is_err(), is_repeated);
+        }
     }
 
     #[test]
@@ -287,7 +275,7 @@ mod tests {
         let requests =
             [ActionRequest::Rollback { revision: None, uninstall: false }, ActionRequest::Abort { revision: None }];
         for request in requests {
-            assert_eq!(action(request).plan(&adopted, &[]).unwrap().effect, Effect::NoEarlierState);
+            assert_eq!(action(request).plan(&adopted).unwrap().effect, Effect::NoEarlierState);
         }
     }
 
@@ -301,15 +289,15 @@ mod tests {
             })
         };
         let plan = |stage, step, rollout: &ClusterScopeRollout| {
-            action(ActionRequest::Approve { stage, step, revision: None }).plan(rollout, &[]).unwrap()
+            action(ActionRequest::Approve { stage, step, revision: None }).plan(rollout).unwrap()
         };
         let waiting = at("Approval", &["Approve"]);
         let listed = plan(None, None, &waiting);
         let spec = listed.action.unwrap();
         assert_eq!((spec.revision, spec.run, spec.stage.as_str(), spec.step), (listed.revision, 2, "prod", 1));
         assert!(plan(Some("qa"), None, &waiting).action.is_none());
-        assert!(plan(None, None, &at("Pause", &[])).action.is_none());
-        assert!(plan(None, Some(1), &at("Pause", &[])).action.is_some());
+        assert!(plan(None, None, &at("Pause")).action.is_none());
+        assert!(plan(None, Some(1), &at("Pause")).action.is_some());
         assert!(plan(None, None, &rollout(|_| json!({"phase": "Succeeded"}))).action.is_none());
     }
 
@@ -324,21 +312,21 @@ mod tests {
         let expedite = action(ActionRequest::Expedite { revision: None });
         let retry = action(ActionRequest::Retry { catch_up: false, revision: None });
         assert!(expedite.needs_review());
-        assert_eq!(expedite.plan(&offering(&["Expedite"], false), &[]).unwrap().effect, Effect::Expedite);
-        assert_eq!(retry.plan(&offering(&["Retry"], false), &[]).unwrap().effect, Effect::Retry);
+        assert_eq!(expedite.plan(&offering(&["Expedite"], false)).unwrap().effect, Effect::Expedite);
+        assert_eq!(retry.plan(&offering(&["Retry"], false)).unwrap().effect, Effect::Retry);
         for (operation, rollout) in
             [(expedite, offering(&[], false)), (retry, offering(&[], false)), (retry, offering(&["Retry"], true))]
         {
-            assert!(matches!(operation.plan(&rollout, &[]).unwrap().effect, Effect::Skip(_)));
+            assert!(matches!(operation.plan(&rollout).unwrap().effect, Effect::Skip(_)));
         }
     }
 
     #[test]
     fn abort_fails_if_the_revision_keeps_running() {
         let abort = action(ActionRequest::Abort { revision: None });
-        assert!(abort.plan(&rollout(|_| json!({"phase": "Succeeded"})), &[]).is_err());
+        assert!(abort.plan(&rollout(|_| json!({"phase": "Succeeded"}))).is_err());
         let incomplete = rollout(|revision| json!({"phase": "Failed", "quarantinedRevisions": [revision]}));
-        assert!(abort.plan(&incomplete, &[]).is_err());
+        assert!(abort.plan(&incomplete).is_err());
     }
 
     #[test]
@@ -347,7 +335,7 @@ mod tests {
         assert!(pause::check_can_unpause(&held).unwrap_err().to_string().contains("app:v2"));
         held.spec.paused = true;
         for operation in [Operation::Unpause, action(ActionRequest::Resume { revision: None })] {
-            let plan = operation.plan(&held, &[]).unwrap();
+            let plan = operation.plan(&held).unwrap();
             assert!(plan.effect == Effect::Unpause && plan.action.is_none());
         }
     }
@@ -356,20 +344,9 @@ mod tests {
     fn resume_waives_a_hold_only_with_a_reason_and_names_it() {
         let hold = json!({"reason": "EarlierRevisionRejected", "message": "", "details": ["app:v2, proxy:v2"]});
         let held = rollout(|_| json!({"waitingOn": hold}));
-        assert!(Operation::Unpause.plan(&held, &[]).is_err());
-        let plan = action(ActionRequest::Resume { revision: None }).plan(&held, &[]).unwrap();
+        assert!(Operation::Unpause.plan(&held).is_err());
+        let plan = action(ActionRequest::Resume { revision: None }).plan(&held).unwrap();
         assert_eq!(plan.effect, Effect::Waive(Reason::EarlierRevisionRejected));
         assert_eq!(plan.details, ["app:v2, proxy:v2"]);
-    }
-
-    #[test]
-    fn rollback_of_several_rollouts_needs_the_earlier_actions() {
-        assert!(select_rollbacks(Err(anyhow::anyhow!("forbidden")), "r").is_err());
-        let rollback = action(ActionRequest::Rollback { revision: None, uninstall: false });
-        let accepted = rollout(|revision| json!({"rollback": {"revision": revision, "previousRevision": "aaaaaaa"}}));
-        let spec = rollback.plan(&accepted, &[]).unwrap().action.unwrap();
-        let earlier =
-            |reason: &str| RolloutAction::new("a", RolloutActionSpec { reason: reason.to_owned(), ..spec.clone() });
-        assert_eq!(select_rollbacks(Ok(vec![earlier("r"), earlier("other")]), "r").unwrap().len(), 1);
     }
 }
