@@ -40,3 +40,18 @@ pub fn open_lock_file(path: &Path) -> Result<File> {
     let file = File::options().create(true).truncate(false).write(true).open(path);
     file.with_context(|| format!("failed to open \"{}\"", path.display()))
 }
+
+/// Copies a directory. The new directories are writable, unlike those in the module cache.
+pub fn copy_dir(from: &Path, to: &Path) -> Result<()> {
+    create_dir(to)?;
+    for entry in fs::read_dir(from).with_context(|| format!("failed to list \"{}\"", from.display()))? {
+        let entry = entry?;
+        let (path, copy) = (entry.path(), to.join(entry.file_name()));
+        if path.is_dir() {
+            copy_dir(&path, &copy)?;
+        } else {
+            fs::copy(&path, &copy).with_context(|| format!("failed to copy \"{}\"", path.display()))?;
+        }
+    }
+    Ok(())
+}

@@ -155,9 +155,6 @@ pub(super) async fn preflight(
     predict: &impl Fn(&ObjectRef) -> Option<Value>,
 ) -> Result<Vec<String>, Error> {
     let mut rejected = Vec::new();
-    if ctx.has_started() || ctx.assignment.returns_to_earlier_state() {
-        return Ok(rejected);
-    }
     for target in ctx.desired.objects.iter().filter(|target| target.object.is_argo_rollout()) {
         // A manifest is also what the rollback of the next release restores.
         let mut result = if target.is_field_patch { Ok(()) } else { check_spec(&target.manifest.unpack()) };

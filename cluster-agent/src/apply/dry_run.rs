@@ -119,7 +119,7 @@ impl Applier {
             results.rejected.extend(rejected);
         }
         results.rejected.extend(irreversible);
-        if needs_dry_run {
+        if needs_dry_run && !ctx.has_started() && !ctx.assignment.returns_to_earlier_state() {
             let predict = |object: &ObjectRef| results.next_content(object);
             let slow_rollbacks = Box::pin(argo_rollouts::preflight(&self.client, ctx, &predict)).await?;
             let obstacles = Box::pin(gitops_settings::preflight(&self.client, ctx, &predict)).await?;

@@ -226,9 +226,6 @@ pub(super) async fn preflight(
     predict: &impl Fn(&ObjectRef) -> Option<Value>,
 ) -> Result<Vec<String>, Error> {
     let mut rejected = Vec::new();
-    if ctx.has_started() || ctx.assignment.returns_to_earlier_state() {
-        return Ok(rejected);
-    }
     for target in ctx.desired.objects.iter().filter(|target| target.object.deploys_other_objects()) {
         let object = &target.object;
         // The rollout's own check says when such an object is deployed.

@@ -266,7 +266,8 @@ impl Assignment {
 
     /// Returns the faults that an object of any kind had before the update (rule 86).
     pub fn find_old_faults(&self, object: &ObjectRef) -> Option<&crds::UnreadyObject> {
-        self.workload_records()?.unready_objects.iter().find(|record| record.object == object.key())
+        let key = object.key();
+        self.workload_records()?.unready_objects.iter().find(|record| record.object == key)
     }
 
     /// Returns true once the update or the rollback has been healthy.

@@ -106,7 +106,7 @@ fn replace_alertmanager_ui(source: &Path, download: &str, scratch: &Path) -> Res
     let module: serde_json::Value =
         serde_json::from_str(json).context("failed to parse the output of go mod download")?;
     let copy = scratch.join("alertmanager");
-    copy_tree(Path::new(module["Dir"].as_str().context("go mod download printed no directory")?), &copy)?;
+    disk::copy_dir(Path::new(module["Dir"].as_str().context("go mod download printed no directory")?), &copy)?;
     disk::create_dir(&copy.join("ui/app/dist"))?;
     disk::write(&copy.join("ui/app/dist/index.html"), "")?;
     let manifest = scratch.join("go.mod");
@@ -114,21 +114,6 @@ fn replace_alertmanager_ui(source: &Path, download: &str, scratch: &Path) -> Res
     disk::write(&manifest, format!("{original}\nreplace {ALERTMANAGER_MODULE} => \"{}\"\n", copy.display()))?;
     disk::write(&scratch.join("go.sum"), disk::read(&source.join("go.sum"))?)?;
     Ok(format!("-modfile={}", manifest.display()))
-}
-
-/// Copies a directory. The new directories are writable, unlike those in the module cache.
-fn copy_tree(from: &Path, to: &Path) -> Result<()> {
-    disk::create_dir(to)?;
-    for entry in std::fs::read_dir(from).with_context(|| format!("failed to list \"{}\"", from.display()))? {
-        let entry = entry?;
-        let (path, copy) = (entry.path(), to.join(entry.file_name()));
-        if path.is_dir() {
-            copy_tree(&path, &copy)?;
-        } else {
-            std::fs::copy(&path, &copy).with_context(|| format!("failed to copy \"{}\"", path.display()))?;
-        }
-    }
-    Ok(())
 }
 
 /// Returns the `go list` and `go build` flags for the given tools, excluding the version flags.

@@ -424,14 +424,5 @@ pub async fn binding_of(playground: &Playground, member: &str) -> String {
 
 /// Copies a directory recursively.
 pub fn copy_dir(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy_dir(&entry.path(), &target);
-        } else {
-            std::fs::copy(entry.path(), target).unwrap();
-        }
-    }
+    e2e::disk::copy_dir(from, to).unwrap();
 }
