@@ -55,6 +55,9 @@ pub struct RunSummary {
     /// A human-readable reason for the outcome. Empty while the run is in progress.
     #[serde(default)]
     pub reason: String,
+    /// The user whose abort or rollback has rejected the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rolled_back_by: Option<String>,
     /// The user who expedited the run, followed by the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expedited_by: Option<String>,

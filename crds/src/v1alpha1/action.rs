@@ -105,6 +105,11 @@ pub struct RolloutActionSpec {
     /// installation of manifests, this deletes the objects that it created. Expedite: takes a revision past the queue,
     /// pauses and soaks.
     pub action: ActionKind,
+    /// The ID of the effect that the dashboard described to the user. If set, the action is rejected if it would have
+    /// another effect, for example because the run is now on a different hold. At most 128 characters.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 128))]
+    pub effect: String,
     /// The namespaces and cluster-scoped kinds that the rollout changes. An action whose scopes differ from the
     /// rollout's is rejected, except for AcceptHub.
     #[serde(default)]

@@ -57,7 +57,7 @@ struct Row {
     ended_by: EndedBy,
     disclosure: Disclosure,
     title: &'static str,
-    resume: &'static [(ResumeScope, &'static str)],
+    resume: &'static [ResumeScope],
 }
 
 /// Defines [`Reason`], so that the name of each variant is also its serialized form.
@@ -65,7 +65,7 @@ macro_rules! reasons {
     (
         waiting {
             $($name:ident: $kind:ident, $ended_by:ident, $disclosure:ident, $title:literal
-                $(, resume $scope:ident: $resume:literal)?;)*
+                $(, resume $scope:ident)?;)*
         }
         other { $($other:ident,)* }
     ) => {
@@ -107,7 +107,7 @@ macro_rules! reasons {
                         ended_by: EndedBy::$ended_by,
                         disclosure: Disclosure::$disclosure,
                         title: $title,
-                        resume: &[$((ResumeScope::$scope, $resume))?],
+                        resume: &[$(ResumeScope::$scope)?],
                     }),)*
                     $(Self::$other)|* | Self::Other(_) => None,
                 }
@@ -118,7 +118,7 @@ macro_rules! reasons {
 
 reasons! {
     // Name: WaitKind, EndedBy, Disclosure, title on the dashboard. If `resume` ends the wait, the row also has its
-    // ResumeScope, and says what the user accepts.
+    // ResumeScope.
     waiting {
         // Normal progress.
         Pause: Routine, Itself, Public, "Waiting for the step to end";
@@ -136,8 +136,7 @@ reasons! {
         Deferred: Idle, Itself, Public, "Update deferred";
         MemberRollback: Delay, Itself, Public, "Rolling back a cluster";
         MemberRetry: Delay, Itself, Public, "Retrying a cluster";
-        BaselineFailing: Delay, Itself, Public, "Cluster is failing without the release",
-            resume Run: "Updates the clusters that are already failing, for the rest of this run. They must meet the minimum with this revision.";
+        BaselineFailing: Delay, Itself, Public, "Cluster is failing without the release", resume Run;
         Rollback: Delay, Itself, Public, "Rolling back";
         Withdrawal: Delay, Itself, Public, "Withdrawing assignments";
         DependencyNotReady: Delay, Dependency, Public, "Waiting for a dependency";
@@ -158,8 +157,7 @@ reasons! {
         TargetMissing: Hold, OtherObject, Public, "Target cluster not found";
         VariantMissing: Hold, OtherObject, Public, "Cluster matches no variant";
         Conflicted: Hold, OtherObject, Confidential, "Conflict with another rollout";
-        DeletionUnconfirmed: Hold, User, Public, "Deletion needs confirmation",
-            resume Run: "Deletes the objects that this revision drops, wave by wave. Objects with data are retained.";
+        DeletionUnconfirmed: Hold, User, Public, "Deletion needs confirmation", resume Run;
         Quarantined: Hold, User, Public, "Revision quarantined";
         RetryRequired: Hold, User, Public, "Rolled back, but the cause may be elsewhere";
         StageEmpty: Hold, OtherObject, Public, "Stage has no clusters";
@@ -170,15 +168,12 @@ reasons! {
         WorkloadMissing: Hold, User, Public, "Workload missing";
         Rejected: Hold, User, Public, "Change rejected";
         ManagedByGitOps: Hold, User, Public, "Workload managed by GitOps";
-        ManualUndo: Hold, User, Public, "Update undone manually",
-            resume Run: "Applies the revision again to the clusters where it was undone.";
+        ManualUndo: Hold, User, Public, "Update undone manually", resume Run;
         Drifted: Hold, User, Public, "Drift is not repaired";
         // Some causes need a user, but a slow update under Argo CD or Flux, or a timed pause of Argo Rollouts, just ends.
         UpdateBlocked: Hold, Itself, Public, "Update blocked";
-        RollbackBlocked: Hold, User, Public, "Rollback would fail",
-            resume Run: "Continues the run. A rollback will leave behind any changes that cannot be reverted.";
-        TagMoved: Hold, User, Public, "Image tag has moved",
-            resume Run: "Continues the run, although its earlier clusters have tested another build.";
+        RollbackBlocked: Hold, User, Public, "Rollback would fail", resume Run;
+        TagMoved: Hold, User, Public, "Image tag has moved", resume Run;
         AgentTooOld: Hold, User, Public, "Agent too old";
         ClusterMismatch: Hold, User, Public, "Wrong or duplicate cluster";
         Cordoned: Hold, OtherObject, Public, "Clusters cordoned";
@@ -191,27 +186,19 @@ reasons! {
         DependencyFailed: Hold, Dependency, Public, "Dependency failed";
         DegradedAfterSuccess: Hold, Itself, Public, "Degraded after success";
         RollbackIncomplete: Hold, Itself, Public, "Rollback incomplete";
-        EarlierRevisionRejected: Hold, User, Public, "Earlier revision rejected",
-            resume Rollout: "Resumes the revisions that may have the same defect as a rejected one. Their rolled-back images are allowed again.";
+        EarlierRevisionRejected: Hold, User, Public, "Earlier revision rejected", resume Rollout;
         StageFailed: Hold, User, Public, "Accepted revision failed on further clusters";
 
         // On hold: metric analysis.
         GateNoData: Hold, Itself, Public, "Gate has no data";
         GateInconclusive: Hold, Itself, Public, "Gate inconclusive";
-        NoRequestMetrics: Hold, User, Public, "No request metrics",
-            resume Run: "Updates the first clusters although the workload has no request metrics. The gate passes only if this revision adds them.";
-        UnchangedClustersFailing: Hold, Itself, Public, "Clusters without the release are failing",
-            resume Run: "Continues the run, and updates the failing clusters too. They must meet the minimum with this revision.";
-        TrafficDropped: Hold, Itself, Public, "Traffic dropped",
-            resume Run: "Accepts that the clusters that are updated so far have less traffic than before. Errors still fail the run.";
-        PodCanaryUnsupported: Hold, User, Public, "Pod canary not possible",
-            resume Run: "Updates all pods of the clusters that cannot have a pod canary.";
-        PodCanaryNoTraffic: Hold, Itself, Public, "Too few requests reach the canary pods",
-            resume Run: "Continues although too few requests reach the canary pods. Errors still fail the run.";
-        SlowerThanBaseline: Hold, Itself, Public, "Slower than before",
-            resume Run: "Accepts that the clusters that are updated so far are slower than before. Errors still fail the run.";
-        EarlierStageFailing: Hold, Itself, Public, "Earlier stage failing",
-            resume Run: "Continues the run, and ignores failures that only earlier stages show.";
+        NoRequestMetrics: Hold, User, Public, "No request metrics", resume Run;
+        UnchangedClustersFailing: Hold, Itself, Public, "Clusters without the release are failing", resume Run;
+        TrafficDropped: Hold, Itself, Public, "Traffic dropped", resume Run;
+        PodCanaryUnsupported: Hold, User, Public, "Pod canary not possible", resume Run;
+        PodCanaryNoTraffic: Hold, Itself, Public, "Too few requests reach the canary pods", resume Run;
+        SlowerThanBaseline: Hold, Itself, Public, "Slower than before", resume Run;
+        EarlierStageFailing: Hold, Itself, Public, "Earlier stage failing", resume Run;
         GateFailed: Hold, User, Public, "Gate failed";
         PlaceholderUnresolved: Hold, User, Public, "A variable or query placeholder has no value";
         QueryRejected: Hold, User, Public, "Metric rejected in the preflight";
@@ -226,10 +213,8 @@ reasons! {
         HubUnreachable: Hold, Itself, Public, "Hub unreachable";
         HubRestored: Hold, User, Confidential, "Hub restored from a backup";
         RolloutMissing: Hold, Itself, Public, "Rollout missing from the hub";
-        RecordsUnreadable: Hold, User, Public, "Stored records cannot be read",
-            resume Rollout: "Discards the unreadable records, and rebuilds the rollout's state from its status and its assignments.";
-        StoreRebuilt: Hold, User, Public, "Controller store rebuilt",
-            resume Rollout: "Resumes the run that was recovered after the controller's store was lost.";
+        RecordsUnreadable: Hold, User, Public, "Stored records cannot be read", resume Rollout;
+        StoreRebuilt: Hold, User, Public, "Controller store rebuilt", resume Rollout;
     }
 
     other {
@@ -268,14 +253,9 @@ impl Reason {
         self.row().map_or(self.as_str(), |row| row.title)
     }
 
-    /// Returns what a user accepts by resuming, or `None` if a resume does not end the wait.
-    pub fn resume_effect(&self) -> Option<&'static str> {
-        self.row()?.resume.first().map(|(_, effect)| *effect)
-    }
-
     /// Returns whether one resume ends the wait for all runs, so that a user need not choose a run.
     pub fn is_resumed_for_all_runs(&self) -> bool {
-        self.row().is_some_and(|row| matches!(row.resume, [(ResumeScope::Rollout, _)]))
+        self.row().is_some_and(|row| matches!(row.resume, [ResumeScope::Rollout]))
     }
 
     /// Returns whether the message can name the rollouts or namespaces of other teams.

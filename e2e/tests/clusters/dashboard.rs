@@ -1,5 +1,6 @@
 //! Dashboard tests in a real Chromium, from an empty fleet to a finished rollout and a killed agent.
 
+mod actions;
 mod holds;
 mod verdicts;
 
@@ -122,8 +123,11 @@ async fn selected_rollouts_are_paused_and_rolled_back(playground: &Playground, b
     browser.run("location.hash = '#namespace=shop';").await.unwrap();
     browser.wait_until("three rows", "return document.querySelectorAll('tbody .select').length === 3;").await;
 
+    click(browser, ".select[name=checkout]").await;
     click(browser, ".select[name=ledger]").await;
-    assert!(confirm_dialog(browser, "#selection [value=Pause]", None).await.starts_with("ledger: pause\n"));
+    let effects = confirm_dialog(browser, "#selection [value=Pause]", None).await;
+    assert!(effects.starts_with("checkout: skipped, no run in progress\nledger: pause\n"), "{effects}");
+    click(browser, ".select[name=checkout]").await;
     wait_for_phase(playground, "ledger", Phase::Paused).await;
     let paused = ["get", "csro", "-o=jsonpath={.items[?(@.spec.paused==true)].metadata.name}"];
     assert_eq!(playground.kubectl().ok(&paused).await.unwrap(), "ledger");
@@ -220,6 +224,10 @@ async fn dashboard_login_shows_only_permitted_actions() {
     }).then((response) => response.text());";
     let rejection = browser.run(direct_request).await.unwrap().to_string();
     assert!(rejection.contains("may not approve rollout"), "{rejection}");
+    click(&browser, "#tab-rollouts").await;
+    browser.wait_until("the list", "return document.querySelector('tr[data-rollout]') !== null;").await;
+    assert_eq!(browser.run("return document.querySelectorAll('.select').length;").await.unwrap(), json!(0));
+    click(&browser, "tr[data-rollout] a").await;
 
     browser.page.find(Locator::Id("log-out")).await.unwrap().click().await.unwrap();
     browser.log_in(&token("alba").await).await;
@@ -289,8 +297,14 @@ async fn confirm_dialog(browser: &Browser, selector: &str, reason: Option<&str>)
     if let Some(reason) = reason {
         browser.page.find(Locator::Id("action-reason")).await.unwrap().send_keys(reason).await.unwrap();
     }
-    browser.page.find(Locator::Id("action-confirm")).await.unwrap().click().await.unwrap();
+    press_confirm(browser).await;
     dialog_text
+}
+
+/// An approval can be confirmed only once its review has loaded.
+pub(crate) async fn press_confirm(browser: &Browser) {
+    browser.wait_until("an enabled button", "return !document.getElementById('action-confirm').disabled;").await;
+    browser.page.find(Locator::Id("action-confirm")).await.unwrap().click().await.unwrap();
 }
 
 async fn user_sees_only_permitted_rollouts(playground: &Playground, browser: &Browser) {

@@ -3,7 +3,6 @@
 use crds::{ClusterScopeRolloutStatus, Phase};
 use e2e::harness::{CHECKOUT, TestDir};
 use e2e::playground::{ALL_MEMBERS, Playground, Rule, samples};
-use fantoccini::Locator;
 use serde_json::{Value, json};
 
 use crate::common::browser::{Browser, Theme};
@@ -161,7 +160,7 @@ fn rule_79_each_revision_needs_its_own_approval_which_the_dashboard_offers() {
             check_page(&browser, theme).await;
             if theme == Theme::Light {
                 open_review(&browser).await;
-                browser.page.find(Locator::Id("action-confirm")).await.unwrap().click().await.unwrap();
+                crate::dashboard::press_confirm(&browser).await;
                 browser.wait_until("no dialog", "return !document.getElementById('action-dialog').open;").await;
             }
             browser.page.clone().close().await.unwrap();

@@ -4,11 +4,11 @@
 
 pub(crate) mod retry;
 
-use crds::{ActionKind, Revision};
+use crds::{ActionKind, Reason, Revision};
 
 use crate::analysis::assess::preflight::PreflightFinding;
 use crate::analysis::assess::report::GateReport;
-use crate::common::{RunId, RunNumber, StageName, format};
+use crate::common::{RunId, RunNumber, StageName, Timestamp, format};
 use crate::model::{Attempt, Inputs, MemberRecord, RollbackCheck, RolloutState, Run, RunPhase, Waiver};
 use crate::planning::next_run::run_ahead_of_queue;
 use crate::recovery::is_store_behind;
@@ -100,6 +100,11 @@ pub(crate) fn check_approve(run: &Run, requested_stage: &StageName, requested_st
         "{} of run {number} does not set approval: Required, so there is nothing to approve. To see what it waits for, use the explain command.",
         format::capitalize(&step)
     )))
+}
+
+/// Returns since when a run holds for the approval of a full update in place of its pod canary (rule 9).
+pub(crate) fn awaits_full_update_since(run: &Run, state: &RolloutState) -> Option<Timestamp> {
+    state.header.alerts.held_since(run.number, &Reason::PodCanaryUnsupported).filter(|_| run.guards_pods())
 }
 
 /// What an `Abort` action does.

@@ -18,7 +18,7 @@
 //! | `validate`, `planning` | Spec parsing, the next run, member order, admission by steps, and policies |
 //! | `target`, `progress`, `analysis` | What each member should run, how far it is from that, and verdicts |
 //! | `recovery`, `waiting`, `holds` | Adoption after a store loss, and what keeps a run from acting |
-//! | `action_checks`, `status` | Which user actions apply, and the status |
+//! | `action_checks`, `action_effects`, `status` | Which user actions apply, what they would do, and the status |
 //! | `decide` | The phases of a decision |
 //! | `lint`, `release`, `preview` | Invariant checks, the gate without a hub, and dry runs |
 //!
@@ -38,6 +38,7 @@
 //! - To adopt a run is to rebuild its records after the store was lost or rewound (see [`Recovery`]).
 
 mod action_checks;
+mod action_effects;
 mod analysis;
 mod common;
 mod decide;
@@ -55,6 +56,7 @@ mod target;
 mod validate;
 mod waiting;
 
+pub use action_effects::{ActionEffect, describe_action, describe_restore};
 pub use analysis::assess::alert_coverage::awaits_alert_read;
 pub use analysis::assess::hold::GateHold;
 pub use analysis::assess::preflight::PreflightFinding;
@@ -96,7 +98,7 @@ pub use status::changes::attribute_change;
 pub use status::notifications::{NotificationEvent, NotifiedRun, RolloutNotification, notifications};
 pub use status::outlook::Outlook;
 pub use status::reason::waiting_on;
-pub use status::steps::{StepKind, StepPosition, StepSummary, list_remaining_rollbacks, list_steps};
+pub use status::steps::{StepBypass, StepKind, StepPosition, StepSummary, list_remaining_rollbacks, list_steps};
 pub use status::{ConditionSummary, Summary, summarize};
 pub use validate::strategy::resolve_references;
 pub use validate::{validate, validate_with_artifact};

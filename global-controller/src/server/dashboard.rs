@@ -15,7 +15,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
 
 /// Path, content type and contents of each file. `vendor` holds the uPlot charting library and its license.
-const FILES: [(&str, &str, &str); 22] = [
+const FILES: [(&str, &str, &str); 23] = [
     ("/", HTML, include_str!("dashboard/index.html")),
     ("/actions.js", SCRIPT, include_str!("dashboard/actions.js")),
     ("/app.js", SCRIPT, include_str!("dashboard/app.js")),
@@ -24,6 +24,7 @@ const FILES: [(&str, &str, &str); 22] = [
     ("/chart.js", SCRIPT, include_str!("dashboard/chart.js")),
     ("/common.js", SCRIPT, include_str!("dashboard/common.js")),
     ("/details.js", SCRIPT, include_str!("dashboard/details.js")),
+    ("/dialog.js", SCRIPT, include_str!("dashboard/dialog.js")),
     ("/history.js", SCRIPT, include_str!("dashboard/history.js")),
     ("/icon.svg", "image/svg+xml", include_str!("dashboard/icon.svg")),
     ("/ladder.js", SCRIPT, include_str!("dashboard/ladder.js")),

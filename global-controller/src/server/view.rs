@@ -3,6 +3,7 @@
 //! Nothing runs without a client. Clients that watch the same page share one [`Feed`], and all pages share one thread
 //! and a time budget.
 
+mod actions;
 mod freezes;
 mod images;
 mod index;

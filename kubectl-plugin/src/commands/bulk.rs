@@ -15,6 +15,7 @@ use futures::{StreamExt as _, stream};
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use rollout_client::action::{ActionRequest, format_outcome, outcome, submit_action, wait_for_outcome};
+use rollout_client::spec::Preconditions;
 use rollout_client::{HubClient, pause, with_timeout};
 
 use self::arguments::Selection;
@@ -103,13 +104,15 @@ async fn run(hub: &HubClient, selection: &Selection, operation: Operation<'_>) -
     };
     selection.namespaces.check_named(hub, name).await?;
     match operation {
-        Operation::Pause => println!("{}", pause::set_paused(hub, name, true).await?),
+        Operation::Pause => println!("{}", pause::set_paused(hub, name, true, &Preconditions::default()).await?),
         Operation::Action { request, reason, wait }
             if !operation.is_resume() || !hub.rollout_for_action(name).await?.spec.paused =>
         {
             return action::run(hub, name, request, reason, wait).await;
         }
-        Operation::Unpause | Operation::Action { .. } => print_result(operation, &pause::resume(hub, name).await?),
+        Operation::Unpause | Operation::Action { .. } => {
+            print_result(operation, &pause::resume(hub, name, &Preconditions::default()).await?);
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -274,15 +277,21 @@ fn confirm() -> Result<()> {
 
 /// Carries out a plan, and returns the action if it needs one.
 async fn apply(hub: &HubClient, operation: Operation<'_>, plan: &Plan) -> Result<Option<RolloutAction>> {
-    // A resume ends whichever pause or hold is current, and the prompt may have been open for a long time.
-    if matches!(plan.effect, Effect::Unpause | Effect::Waive(_)) {
+    // The prompt may have been open for a long time. A rollback is exempt, because it only rejects the listed revision.
+    if plan.action.is_some() && !matches!(plan.effect, Effect::RollBackTo(_)) {
         let current = operation.plan(&operation.fetch(hub, &plan.name).await?, &[])?;
-        ensure!(current == *plan, "not resumed, because the rollout has changed since it was listed");
+        ensure!(
+            current.has_effect_of(plan),
+            "nothing was changed, because the rollout has changed since it was listed"
+        );
     }
     if let (Some(spec), Operation::Action { reason, .. }) = (&plan.action, operation) {
         return submit_action(hub, spec.clone(), reason).await.map(Some);
     }
-    print_result(operation, &pause::set_paused(hub, &plan.name, plan.effect == Effect::Pause).await?);
+    print_result(
+        operation,
+        &pause::set_paused(hub, &plan.name, plan.effect == Effect::Pause, &plan.preconditions).await?,
+    );
     Ok(None)
 }
 

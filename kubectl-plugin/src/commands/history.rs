@@ -53,7 +53,8 @@ pub(crate) struct HistoryArguments {
 /// Restore an earlier revision in the spec
 ///
 /// Writes the payload of that revision back into the spec of the rollout: its images, manifests or fields, along with
-/// its variants, overrides, health checks and version. The change is then rolled out like any other.
+/// its variants, overrides, health checks and version. The change is then rolled out like any other, except that a
+/// return to the accepted revision rolls back the runs in progress at once.
 ///
 /// In a queue or a pipeline, the default is to revert only the newest revision. The earlier runs continue.
 ///

@@ -9,7 +9,7 @@ use crds::{COMMIT_ANNOTATION, ClusterScopeRollout, VERSION_ANNOTATION};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_client::revision::spec_revision;
-use rollout_client::undo::write_spec;
+use rollout_client::spec::write_spec;
 use serde_json::json;
 
 use crate::arguments::{parse_label, parse_rollout_name, rollout_names};

@@ -11,13 +11,10 @@ use kube::ResourceExt as _;
 use kube::api::PostParams;
 use kube::runtime::wait::await_condition;
 
-use crate::revision::{format_revision, resolve, resolve_reviewed, spec_revision, version_in_status};
+use crate::revision::{format_revision, resolve, resolve_reviewed, spec_revision};
 use crate::run::{self, format_step, subcommand};
+use crate::spec::fetch_observed;
 use crate::{FIELD_MANAGER, HubClient, rollback, with_timeout};
-
-/// How often, and at which interval, `expedite` checks whether the status describes the spec: 10 seconds in total.
-const STATUS_POLLS: u32 = 40;
-const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const NO_PAYLOAD: &str = "nothing to roll out: set spec.workload, spec.manifests or spec.artifact";
 
@@ -101,7 +98,9 @@ impl ActionRequest<'_> {
         };
         let mut candidates: Vec<Revision> = status.runs.iter().map(|run| run.revision.clone()).collect();
         candidates.extend(status.revision.clone());
-        if matches!(self, Self::Expedite { .. } | Self::Retry { .. }) {
+        // An image that was rolled back in a deleted rollout can hold the first run.
+        let resumes_first_run = matches!(self, Self::Resume { .. }) && status.revision.is_none();
+        if resumes_first_run || matches!(self, Self::Expedite { .. } | Self::Retry { .. }) {
             candidates.extend(spec_revision(rollout));
         }
         if let Some(revision) = revision.filter(|revision| candidates.contains(revision)) {
@@ -187,6 +186,7 @@ impl ActionRequest<'_> {
             step: run.map_or(status.step, |run| run.step),
             revision: revision.map_or_else(|| self.default_revision(rollout, &status), Ok)?,
             action: self.kind(),
+            effect: String::new(),
             scopes: Scopes::from_rollout(rollout),
             user: String::new(),
             reason: String::new(),
@@ -229,45 +229,24 @@ impl ActionRequest<'_> {
     }
 }
 
-/// Creates a `RolloutAction` as the user, and returns it with the version of its revision, which may be empty.
-///
-/// With `seen_run`, the action applies to that run, which must be the latest or in progress.
-pub async fn create_action(
-    hub: &HubClient,
-    name: &str,
-    request: ActionRequest<'_>,
-    seen_run: Option<i64>,
-    reason: &str,
-) -> Result<(RolloutAction, String)> {
-    let rollout = fetch_rollout(hub, name, request).await?;
-    let spec = request.to_spec(&rollout, seen_run)?;
-    let version = version_in_status(&rollout.status.unwrap_or_default(), &spec.revision).to_owned();
-    Ok((submit_action(hub, spec, reason).await?, version))
-}
-
 /// Fetches the rollout to build an action from.
 pub async fn fetch_rollout(hub: &HubClient, name: &str, request: ActionRequest<'_>) -> Result<ClusterScopeRollout> {
-    let mut rollout = hub.rollout_for_action(name).await?;
     // Only the status has the version of a revision that was just applied.
-    for _ in 0..STATUS_POLLS {
-        if request.kind() != ActionKind::Expedite || is_observed(&rollout) {
-            break;
-        }
-        tokio::time::sleep(STATUS_POLL_INTERVAL).await;
-        rollout = hub.rollout_for_action(name).await?;
+    if request.kind() == ActionKind::Expedite {
+        fetch_observed(hub, name).await
+    } else {
+        hub.rollout_for_action(name).await
     }
-    Ok(rollout)
-}
-
-/// Returns whether the status describes the current spec.
-pub fn is_observed(rollout: &ClusterScopeRollout) -> bool {
-    rollout.status.as_ref().map(|status| status.observed_generation) >= rollout.metadata.generation
 }
 
 /// Creates a `RolloutAction` as the user, from the result of [`ActionRequest::to_spec`].
 pub async fn submit_action(hub: &HubClient, mut spec: RolloutActionSpec, reason: &str) -> Result<RolloutAction> {
+    reason.trim().clone_into(&mut spec.reason);
+    ensure!(
+        spec.action == ActionKind::Approve || !spec.reason.is_empty(),
+        "a reason is required, and must not be blank"
+    );
     spec.user = hub.username().await?;
-    reason.clone_into(&mut spec.reason);
     let mut object = RolloutAction::new("", spec);
     object.metadata.name = None;
     object.metadata.generate_name = Some(format!("{}-{}-", object.spec.rollout.name, subcommand(object.spec.action)));
@@ -437,6 +416,16 @@ mod tests {
         let rollout = rollout(&json!({"run": 2, "revision": "running", "queuedRevision": "queued"}));
         for request in [approve(None, None), ABORT, RETRY] {
             assert_eq!(request.to_spec(&rollout, None).unwrap().revision.as_str(), "running");
+        }
+    }
+
+    #[test]
+    fn rule_44_retry_and_resume_can_name_a_revision_without_a_run() {
+        let rollout = rollout(&json!({"availableActions": ["Retry", "Resume"]}));
+        let desired = spec_revision(&rollout).unwrap();
+        let revision = Some(desired.as_str());
+        for request in [ActionRequest::Retry { catch_up: false, revision }, ActionRequest::Resume { revision }] {
+            assert_eq!(request.to_spec(&rollout, Some(0)).unwrap().revision, desired);
         }
     }
 

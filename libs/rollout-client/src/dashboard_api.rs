@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use axum::extract::{DefaultBodyLimit, Path};
+use axum::extract::{DefaultBodyLimit, Path, Query};
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
@@ -16,6 +16,8 @@ use serde_json::value::RawValue;
 
 use crate::action::{self, ActionRequest};
 use crate::hub::MAX_PARSED_BYTES;
+use crate::revision::version_in_status;
+use crate::spec::{self, Preconditions};
 use crate::{HubClient, pause, undo};
 
 /// CSRF protection header that the dashboard sends with each action. Other origins cannot set it without CORS approval.
@@ -23,6 +25,8 @@ pub const CSRF_HEADER: &str = "x-rollout-page";
 /// The RBAC verbs that dashboard actions require in the rollout's [`Scopes`]: the namespaces and cluster-scoped kinds
 /// that it changes.
 const VERBS: [&str; 6] = ["deploy", "approve", "abort", "expedite", "retry", "resume"];
+/// The verbs of the actions on a selection of rollouts.
+const BULK_VERBS: [&str; 2] = ["deploy", "abort"];
 /// How long to wait for an action's outcome before reporting it as pending.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum body size. An undo request includes a payload of up to one megabyte.
@@ -36,6 +40,15 @@ type ErrorResponse = (StatusCode, String);
 struct CurrentUser {
     /// The username according to the API server, or `None` if no user is logged in.
     user: Option<String>,
+    /// The [`BULK_VERBS`] that the user has in any scope, if they were requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    verbs: Option<Vec<&'static str>>,
+}
+
+#[derive(Debug, Deserialize)]
+struct CurrentUserQuery {
+    #[serde(default)]
+    verbs: bool,
 }
 
 /// The dashboard button that was clicked.
@@ -64,9 +77,15 @@ struct ActionBody {
     /// repeat in each stage.
     #[serde(default)]
     stage: Option<String>,
-    /// The revision that the user was looking at. Rollback and Expedite require it, and a retry goes by the run alone.
+    /// The revision that the user was looking at. Rollback, Expedite and Retry require it, because the run does not imply it.
     #[serde(default)]
     revision: Option<String>,
+    /// The ID of the effect that the dialog described.
+    #[serde(default)]
+    effect: String,
+    /// What else the dialog depends on.
+    #[serde(default)]
+    preconditions: Preconditions,
     /// Whether the dialog warned that the rollback deletes a first installation.
     #[serde(default)]
     uninstall: bool,
@@ -79,6 +98,8 @@ struct ActionBody {
 
 #[derive(Debug, Serialize)]
 struct ActionResponse {
+    /// `Applied` or `Pending`. A rejection is an error response.
+    outcome: ActionOutcome,
     message: String,
 }
 
@@ -91,10 +112,31 @@ pub fn routes() -> Router {
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
 }
 
-async fn get_current_user(user_client: Option<Extension<HubClient>>) -> Result<Json<CurrentUser>, ErrorResponse> {
-    let Some(Extension(hub)) = user_client else { return Ok(Json(CurrentUser { user: None })) };
+async fn get_current_user(
+    user_client: Option<Extension<HubClient>>,
+    Query(query): Query<CurrentUserQuery>,
+) -> Result<Json<CurrentUser>, ErrorResponse> {
+    let Some(Extension(hub)) = user_client else { return Ok(Json(CurrentUser { user: None, verbs: None })) };
     let user = hub.username().await.map_err(|error| (StatusCode::UNAUTHORIZED, format!("{error:#}")))?;
-    Ok(Json(CurrentUser { user: Some(user) }))
+    let verbs = if query.verbs { Some(list_bulk_verbs(&hub).await) } else { None };
+    Ok(Json(CurrentUser { user: Some(user), verbs }))
+}
+
+async fn list_bulk_verbs(hub: &HubClient) -> Vec<&'static str> {
+    let mut verbs = Vec::new();
+    for verb in BULK_VERBS {
+        // A failed check must not hide a button during an incident. The dialog checks each rollout again.
+        if can_in_any_scope(hub, verb).await.unwrap_or(true) {
+            verbs.push(verb);
+        }
+    }
+    verbs
+}
+
+async fn can_in_any_scope(hub: &HubClient, verb: &str) -> Result<bool> {
+    // Only RBAC can list a user's rules, and another authorizer may have admitted an administrator.
+    Ok(hub.can_in_scope(verb, crds::NAMESPACES_RESOURCE, "*").await?
+        || hub.granted_scopes(&[verb]).await? != Scopes::default())
 }
 
 /// Returns the verbs that the user has on a rollout.
@@ -135,45 +177,66 @@ async fn post_action(
             "login required. Log in, or open the dashboard with: kubectl clusterrollout dashboard".into(),
         ));
     };
-    let message = Box::pin(perform_action(&hub, body))
-        .await
-        .map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, format!("{error:#}")))?;
-    Ok(Json(ActionResponse { message }))
+    let response = Box::pin(perform_action(&hub, &body)).await;
+    response.map(Json).map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, format!("{error:#}")))
 }
 
-async fn perform_action(hub: &HubClient, body: ActionBody) -> Result<String> {
-    let ActionBody { rollout: name, button, run, step, stage, revision, uninstall, reason, payload } = body;
-    let revision = revision.as_deref();
-    let request = match button {
-        Button::Pause => return pause::set_paused(hub, &name, true).await,
-        Button::Continue => return pause::resume(hub, &name).await,
-        Button::Undo => {
-            let payload = payload.context("undo requires a payload")?;
-            ensure!(crds::parsed_size(payload.get().as_bytes()) <= MAX_PARSED_BYTES, "the payload is too large");
-            let payload: FullPayload = serde_json::from_str(payload.get()).context("invalid payload")?;
-            Box::pin(undo::write_payload(hub, hub.rollout(&name).await?, &payload)).await?;
-            return Ok(format!("clusterscoperollout/{name} spec restored to the earlier revision"));
+async fn perform_action(hub: &HubClient, body: &ActionBody) -> Result<ActionResponse> {
+    let ActionBody { rollout: name, preconditions, .. } = body;
+    let revision = body.revision.as_deref();
+    let required_revision = || revision.context("the request names no revision. Reload the page").map(Some);
+    let request = match body.button {
+        Button::Pause => {
+            return Ok(await_spec(hub, name, pause::set_paused(hub, name, true, preconditions).await?).await);
         }
+        Button::Continue => return Ok(await_spec(hub, name, pause::resume(hub, name, preconditions).await?).await),
+        Button::Undo => return Ok(await_spec(hub, name, restore_payload(hub, body).await?).await),
         Button::Approve => {
-            ActionRequest::Approve { stage: Some(stage.as_deref().unwrap_or_default()), step: Some(step), revision }
-        }
-        Button::Rollback => {
-            ActionRequest::Rollback { revision: Some(revision.context("rollback requires a revision")?), uninstall }
-        }
-        Button::Expedite => {
-            ActionRequest::Expedite { revision: Some(revision.context("expedite requires a revision")?) }
+            let stage = body.stage.as_deref().unwrap_or_default();
+            ActionRequest::Approve { stage: Some(stage), step: Some(body.step), revision }
         }
         Button::Abort => ActionRequest::Abort { revision },
-        // On the latest run, a retry is for the revision of the spec, which may not have started.
-        Button::Retry => ActionRequest::Retry { catch_up: false, revision: None },
-        Button::Resume if hub.rollout_for_action(&name).await?.spec.paused => return pause::resume(hub, &name).await,
+        Button::Rollback => ActionRequest::Rollback { revision: required_revision()?, uninstall: body.uninstall },
+        Button::Expedite => ActionRequest::Expedite { revision: required_revision()? },
+        Button::Retry => ActionRequest::Retry { catch_up: false, revision: required_revision()? },
         Button::Resume => ActionRequest::Resume { revision },
     };
-    // The dashboard may be stale, and the action must not apply to a different run.
-    let (created_action, version) = action::create_action(hub, &name, request, Some(run), &reason).await?;
-    let latest_action = action::wait_for_outcome(hub, created_action, OUTCOME_TIMEOUT).await?;
-    if action::outcome(&latest_action).0 == ActionOutcome::Rejected {
-        bail!(action::format_outcome(&latest_action, &version));
+    submit_and_wait(hub, request, body).await
+}
+
+/// Creates the action for the run that the dialog has shown, and waits for its outcome.
+async fn submit_and_wait(hub: &HubClient, request: ActionRequest<'_>, body: &ActionBody) -> Result<ActionResponse> {
+    let rollout = hub.rollout_for_action(&body.rollout).await?;
+    body.preconditions.check(&rollout)?;
+    let mut spec = request.to_spec(&rollout, Some(body.run))?;
+    spec.effect.clone_from(&body.effect);
+    let version = version_in_status(&rollout.status.unwrap_or_default(), &spec.revision).to_owned();
+    let created = action::submit_action(hub, spec, &body.reason).await?;
+    // The action exists and may still be applied, so a failure to read it is no failure of the action.
+    let latest = action::wait_for_outcome(hub, created.clone(), OUTCOME_TIMEOUT).await.unwrap_or(created);
+    let outcome = action::outcome(&latest).0;
+    let message = action::format_outcome(&latest, &version);
+    if outcome == ActionOutcome::Rejected {
+        bail!(message);
     }
-    Ok(action::format_outcome(&latest_action, &version))
+    Ok(ActionResponse { outcome, message })
+}
+
+async fn restore_payload(hub: &HubClient, body: &ActionBody) -> Result<String> {
+    let payload = body.payload.as_ref().context("undo requires a payload")?;
+    ensure!(crds::parsed_size(payload.get().as_bytes()) <= MAX_PARSED_BYTES, "the payload is too large");
+    let payload: FullPayload = serde_json::from_str(payload.get()).context("invalid payload")?;
+    let rollout = hub.rollout(&body.rollout).await?;
+    body.preconditions.check(&rollout)?;
+    Box::pin(undo::write_payload(hub, rollout, &payload)).await?;
+    Ok(format!("clusterscoperollout/{} spec restored to the earlier revision", body.rollout))
+}
+
+/// Returns the outcome of a change to the spec, which is pending until the controller has seen it.
+async fn await_spec(hub: &HubClient, name: &str, message: String) -> ActionResponse {
+    if spec::fetch_observed(hub, name).await.is_ok_and(|rollout| spec::is_observed(&rollout)) {
+        return ActionResponse { outcome: ActionOutcome::Applied, message };
+    }
+    let message = format!("the spec of rollout {name} is changed, but the controller has not processed it yet");
+    ActionResponse { outcome: ActionOutcome::Pending, message }
 }

@@ -16,6 +16,7 @@ pub mod pause;
 pub mod revision;
 pub mod rollback;
 pub mod run;
+pub mod spec;
 pub mod undo;
 
 pub use hub::{HubClient, UnauthenticatedError, with_timeout, write_unless_conflict};

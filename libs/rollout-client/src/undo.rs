@@ -11,13 +11,10 @@ use crds::{
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
+use crate::HubClient;
 use crate::gitops::find_revert;
 use crate::revision::{find_unique, spec_revision, version_in_history};
-use crate::{HubClient, write_unless_conflict};
-
-/// Maximum number of attempts to patch the rollout. Conflicts come from the controller's status updates, which are
-/// seconds apart.
-const MAX_ATTEMPTS: usize = 5;
+use crate::spec::write_spec;
 
 /// Writes `payload` into the spec with [`write_spec`].
 ///
@@ -31,37 +28,6 @@ pub async fn write_payload(hub: &HubClient, rollout: ClusterScopeRollout, payloa
         );
     }
     write_spec(hub, rollout, |current| patch(current, payload)).await
-}
-
-/// Changes the spec with a merge patch, and records the user as the author. Retries after a concurrent status update,
-/// but fails if the spec changed or the rollout was recreated.
-pub async fn write_spec(
-    hub: &HubClient,
-    mut rollout: ClusterScopeRollout,
-    build_patch: impl Fn(&ClusterScopeRollout) -> Value,
-) -> Result<()> {
-    let name = rollout.name_any();
-    let uid = rollout.uid();
-    let generation = rollout.metadata.generation;
-    // A change must not fail only because its author cannot be named.
-    let author = hub.username().await.ok();
-    for _ in 0..MAX_ATTEMPTS {
-        let mut patch = build_patch(&rollout);
-        patch["metadata"]["resourceVersion"] = json!(rollout.resource_version());
-        if let Some(author) = &author {
-            let next = crds::author_generation(&rollout.uid().unwrap_or_default(), generation.unwrap_or_default() + 1);
-            patch["metadata"]["annotations"][crds::AUTHOR_ANNOTATION] = json!(author);
-            patch["metadata"]["annotations"][crds::AUTHOR_GENERATION_ANNOTATION] = json!(next);
-        }
-        if write_unless_conflict(hub.patch_rollout(&name, &patch)).await?.is_some() {
-            return Ok(());
-        }
-        rollout = hub.rollout(&name).await?;
-        if rollout.metadata.generation != generation || rollout.uid() != uid {
-            bail!("the spec of rollout {name} was modified concurrently; review it and try again");
-        }
-    }
-    bail!("failed to update rollout {name}: too many conflicts; try again")
 }
 
 /// Returns the revision to restore and its payload: the one that `to_revision` names by version or hash, or else the

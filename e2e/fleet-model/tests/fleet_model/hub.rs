@@ -175,6 +175,7 @@ impl Hub {
             scopes: Scopes::default(),
             user: "alice".to_owned(),
             reason: "testing".to_owned(),
+            effect: String::new(),
         };
         self.counter += 1;
         let action =

@@ -16,6 +16,7 @@ use crds::{ActionKind, ActionOutcome};
 use super::authors::record_action;
 use super::draft::Draft;
 use crate::action_checks::{Rejection, RestoredHub};
+use crate::action_effects::describe_action;
 use crate::common::format::{MAX_MESSAGE_CHARS, truncate_middle};
 use crate::common::{RunNumber, Timestamp};
 use crate::model::{ActionInfo, EventKind, HandledAction, Run, check_action_target};
@@ -49,6 +50,7 @@ pub(super) fn process_actions(draft: &mut Draft<'_>) {
 }
 
 fn handle_action(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
+    check_effect(draft, action)?;
     match action.spec.action {
         ActionKind::Approve => Ok(approve::approve_full_update(draft, action)),
         ActionKind::Abort => rollback::handle_abort(draft, action),
@@ -60,6 +62,21 @@ fn handle_action(draft: &mut Draft<'_>, action: &ActionInfo) -> ActionResult {
         ActionKind::AcceptHub => {
             Err(Rejection("The hub was not restored from a backup, so there is nothing to accept".to_owned()))
         }
+    }
+}
+
+/// Checks that an action still has the effect that was described to its user. If it has none, its handler says why.
+fn check_effect(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
+    let spec = &action.spec;
+    if spec.effect.is_empty() {
+        return Ok(());
+    }
+    match describe_action(spec.action, RunNumber::new(spec.run), &spec.revision, &draft.state, draft.inputs) {
+        Some(effect) if effect.id != spec.effect => Err(Rejection(format!(
+            "The rollout has changed since the action was described. Review it and create a new action, which now has this effect: {}",
+            effect.text
+        ))),
+        _ => Ok(()),
     }
 }
 

@@ -96,11 +96,7 @@ fn outcome_of(run: &Run) -> Option<RunOutcome> {
 fn end_reason(state: &RolloutState, run: &Run) -> String {
     match run.phase {
         // The members confirm the revision after such a run has ended.
-        RunPhase::Succeeded
-            if run.is_successor() && run.admitted.is_empty() && run.finished_at == Some(run.started_at) =>
-        {
-            "the revision had already passed every stage".to_owned()
-        }
+        RunPhase::Succeeded if run.had_nothing_to_repeat() => "the revision had already passed every stage".to_owned(),
         RunPhase::Succeeded if run.was_no_op() && !run.is_successor() => {
             format!("nothing to do: {} already ran the revision", format::clusters(state.plan.len()))
         }

@@ -12,7 +12,7 @@ use crate::holds::{may_follow_spec, may_start};
 use crate::model::{Cause, Effect, EventKind, Inputs, MemberPhase, RevisionEvent, Rollout, RolloutState, Run};
 use crate::planning::dependencies::prerequisites;
 use crate::planning::image_holds::hold_for_rolled_back_image;
-use crate::planning::next_run::{next_run, queued_revision, run_ahead_of_queue, starvation_warning};
+use crate::planning::next_run::{find_revert, next_run, queued_revision, run_ahead_of_queue, starvation_warning};
 use crate::planning::promotion::MAX_ACTIVE_RUNS;
 use crate::planning::untested::describe_untested;
 
@@ -51,12 +51,12 @@ pub(super) fn start_next_run(draft: &mut Draft<'_>) {
 
 /// Rejects the later runs in progress if the spec has returned to the revision of a live run (rule 52).
 fn reject_if_reverted(draft: &mut Draft<'_>, rollout: &Rollout) {
-    let Some(target) = draft.state.live_runs().find(|run| Some(&run.revision) == rollout.revision()) else { return };
+    let Some((target, later)) = rollout.revision().and_then(|revision| find_revert(&draft.state, revision)) else {
+        return;
+    };
     let kind = if target.is_accepted() { "accepted" } else { "earlier" };
-    let later: Vec<(RunId, String)> = draft
-        .state
-        .active_runs()
-        .filter(|run| run.id > target.id)
+    let later: Vec<(RunId, String)> = later
+        .into_iter()
         .map(|run| {
             let message = format!(
                 "Spec reverted to {kind} revision {}. Rolling back all clusters that run {} (revision {}) updated.",

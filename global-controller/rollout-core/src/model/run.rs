@@ -522,6 +522,12 @@ impl Run {
         self.number != self.id.first_number()
     }
 
+    /// Returns whether the run is a successor that succeeded at once, because its revision had passed every stage (rule 52).
+    pub(crate) fn had_nothing_to_repeat(&self) -> bool {
+        let is_immediate = self.admitted.is_empty() && self.finished_at == Some(self.started_at);
+        self.phase == RunPhase::Succeeded && self.is_successor() && is_immediate
+    }
+
     /// Returns whether the run started after the first run with the ID `id`. For a successor, that includes its own ID.
     pub(crate) fn started_after(&self, id: RunId) -> bool {
         self.number > id.first_number()

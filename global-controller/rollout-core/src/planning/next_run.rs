@@ -86,6 +86,12 @@ fn needs_successor(run: &Run, rollout: &Rollout, state: &RolloutState, inputs: &
     has_newer_templates && state.plan.iter().any(awaits_new_stage)
 }
 
+/// Returns the live run of a revision, and the later runs in progress, which a spec with that revision rejects (rule 52).
+pub(crate) fn find_revert<'a>(state: &'a RolloutState, revision: &Revision) -> Option<(&'a Run, Vec<&'a Run>)> {
+    let target = state.live_runs().find(|run| run.revision == *revision)?;
+    Some((target, state.active_runs().filter(|run| run.id > target.id).collect()))
+}
+
 /// Returns the run that the spec's revision is queued behind, if any (rule 56).
 pub(crate) fn run_ahead_of_queue<'a>(state: &'a RolloutState, inputs: &Inputs) -> Option<&'a Run> {
     let rollout = inputs.desired.rollout()?;

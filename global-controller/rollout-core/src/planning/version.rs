@@ -4,7 +4,19 @@ use std::collections::BTreeSet;
 
 use crds::{Payload, Revision, RevisionInfo, version_of_images};
 
-use crate::model::{RolloutState, Run};
+use crate::model::{Inputs, RolloutState, Run};
+
+/// Names a revision of a run, of the spec or in the history as the status does, such as "v2 (ccaf0e5)".
+pub(crate) fn name_revision(revision: &Revision, state: &RolloutState, inputs: &Inputs) -> String {
+    if let Some(run) = state.runs.iter().find(|run| run.revision == *revision) {
+        return run.revision_name();
+    }
+    let desired = inputs.desired.rollout().and_then(|rollout| rollout.payload.as_ref());
+    if let Some(payload) = desired.filter(|payload| payload.revision == *revision) {
+        return revision.with_version(&describe_revision(revision, &payload.content, state).version);
+    }
+    revision.with_version(state.history.payloads.get(revision).map_or("", |payload| &payload.info.version))
+}
 
 /// Returns the description of a revision that has no run yet. Its version differs from those of all other known revisions.
 pub(crate) fn describe_revision(revision: &Revision, payload: &Payload, state: &RolloutState) -> RevisionInfo {

@@ -34,6 +34,16 @@ pub enum StepKind {
     Soak,
 }
 
+/// Why a run has not waited for the pause of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum StepBypass {
+    /// The run needed no steps, as after a revert.
+    Skipped,
+    /// The stage is expedited.
+    Expedited,
+}
+
 /// One step of a stage.
 #[derive(Debug)]
 pub struct StepSummary<'a> {
@@ -43,6 +53,8 @@ pub struct StepSummary<'a> {
     pub kind: StepKind,
     /// Whether the run has reached it.
     pub position: StepPosition,
+    /// Set if the step is no evidence for the run.
+    pub bypass: Option<StepBypass>,
     /// The members that the step changes. The members of a pod canary are also in the step that promotes them.
     pub members: Vec<&'a MemberName>,
 }
@@ -74,6 +86,11 @@ fn list_stage_steps<'a>(run: &Run, index: usize, mut members: Vec<&'a MemberName
         steps.push(Step { weight: Weight::FULL, pods: None, pause_seconds, approval: None, is_added: false });
     }
     let current = run.step.min(steps.len().saturating_sub(1));
+    let bypass = if run.had_nothing_to_repeat() || (run.was_no_op() && !run.is_successor()) {
+        Some(StepBypass::Skipped)
+    } else {
+        run.stage_at(index).is_expedited.then_some(StepBypass::Expedited)
+    };
     let mut fully_updated = 0;
     let mut summaries = Vec::new();
     for (number, step) in steps.into_iter().enumerate() {
@@ -95,7 +112,7 @@ fn list_stage_steps<'a>(run: &Run, index: usize, mut members: Vec<&'a MemberName
         if step.pods.is_none() {
             fully_updated = size;
         }
-        summaries.push(StepSummary { step, kind, position, members: changed });
+        summaries.push(StepSummary { step, kind, position, bypass, members: changed });
     }
     summaries
 }

@@ -65,6 +65,7 @@ pub fn action_info(fleet: &Fleet, state: &State) -> Option<ActionInfo> {
         scopes: Scopes::default(),
         user: "alice".to_owned(),
         reason: "testing".to_owned(),
+        effect: String::new(),
     };
     Some(ActionInfo { uid: ACTION_UID.to_owned(), created_at: NOW, spec })
 }

@@ -10,6 +10,7 @@ mod simulation;
 #[path = "../traffic/mod.rs"]
 mod traffic;
 
+mod action_effects;
 mod actions;
 mod adoption;
 mod agent_deadline;

@@ -27,6 +27,7 @@ impl Simulation {
             scopes: Scopes::default(),
             user: "alice".to_owned(),
             reason: "testing".to_owned(),
+            effect: String::new(),
         };
         let latest = spec.revision.clone();
         edit(&mut spec);

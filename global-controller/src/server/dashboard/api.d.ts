@@ -27,7 +27,7 @@ interface RunView {
     queries: string[];
     queriedAt: string | null;
   };
-  effects: Record<string, ServerText | null>;
+  actions: Offer[];
   hasFailed: boolean;
   stepEndsAt: string | null;
   arePassesGood: boolean;
@@ -45,11 +45,28 @@ interface RunView {
   } | null;
 }
 
+/** A button and its dialog. See `view/actions.rs`. */
+interface Offer {
+  button: string;
+  verb: string | null;
+  label: string;
+  title: string;
+  text: ServerText;
+  request: object | null;
+}
+
+/** The result of a request for an action. */
+interface Outcome {
+  outcome: "Applied" | "Pending" | "Failed";
+  message: string;
+}
+
 /** See `view/ladder.rs`. */
 interface LadderStep {
   step: { weight: number; pods?: number | string; pauseSeconds: number; approval?: string };
   kind: "approval" | "update" | "soak";
   position: "done" | "current" | "next";
+  bypass: "skipped" | "expedited" | null;
   total: number;
   states: Record<string, number>;
   clusters: { name: string; state: string; pods: object[] }[];
@@ -63,6 +80,7 @@ interface HistoryPage {
 
 /** The elements of index.html that are more than an `HTMLElement` to the scripts. */
 interface ElementsById {
+  "action-cancel": HTMLButtonElement;
   "action-confirm": HTMLButtonElement;
   "action-dialog": HTMLDialogElement;
   "action-reason": HTMLTextAreaElement;

@@ -1,36 +1,25 @@
 // Pausing and rolling back the rollouts that are selected in the list.
 
-import { isLoggedIn, offers, openDialog, postAction, REVERT_REMINDER } from "./actions.js";
-import { byId, element, fetchJson, findRevision, revisionName, setText, withAttributes } from "./common.js";
+import { canInBulk, fetchVerbs } from "./actions.js";
+import { byId, element, fetchJson, setText, withAttributes } from "./common.js";
+import { openDialog, postAction } from "./dialog.js";
 
-// Returns the request for one rollout and its effect, or else why the rollout is skipped.
-const PLANNERS = {
-  Pause: ({ paused }) => (paused ? { text: "skipped, already paused" } : { text: "pause", request: {} }),
-  Rollback: planRollback,
-};
-const NOTES = {
-  Pause: "No cluster is updated until the rollout is resumed.",
-  Rollback: `These revisions are quarantined. ${REVERT_REMINDER}`,
+// By the `value` of a button.
+const ACTIONS = {
+  Pause: { verb: "deploy", note: "No cluster is updated until the rollout is resumed." },
+  Rollback: {
+    verb: "abort",
+    reason: "required",
+    note: "These revisions are quarantined. Their specs are not changed, so also revert the changes in your files or Git repositories.",
+  },
 };
 
 const selected = new Set();
 let listed = [];
 
-// Only the latest revision is rejected, so repeating a rollback never takes the one before it too.
-function planRollback(rollout) {
-  const { revision, rollback, workload, runs } = rollout;
-  const earlier = runs.filter((run) => run.revision !== revision).map(revisionName);
-  if (earlier.length > 0) return { text: `skipped, its pipeline also has ${earlier.join(", ")}; use its own page` };
-  const latest = findRevision(rollout, revision);
-  if (!offers(latest, "Rollback")) return { text: "skipped, nothing to roll back" };
-  const isFirst = rollback?.revision === revision && !rollback.previousRevision;
-  if (isFirst && !workload) return { text: "skipped, a rollback may uninstall it; use its own page" };
-  return { text: `roll back from ${revisionName(latest)}`, request: { revision, uninstall: isFirst } };
-}
-
 // Returns the checkbox of a row, or of all rows.
 export function checkbox(name) {
-  return isLoggedIn()
+  return Object.values(ACTIONS).some(({ verb }) => canInBulk(verb))
     ? withAttributes(element("input", "select"), {
         type: "checkbox",
         name,
@@ -47,48 +36,59 @@ export function drawSelection(names = listed) {
   const boxes = document.querySelectorAll(".select");
   for (const box of boxes) box.checked = box.name ? selected.has(box.name) : selected.size === listed.length;
   byId("selection").hidden = selected.size === 0;
+  for (const button of byId("selection").querySelectorAll("button")) button.hidden = !canInBulk(ACTIONS[button.value].verb);
   setText(byId("selection-count"), `${selected.size} selected`);
 }
 
-// Each request is bound to the run and the revision that the dialog lists.
+// Returns the effect on one rollout, with its request unless the rollout is skipped.
 async function plan(name, button) {
   try {
-    const { rollout } = await fetchJson(`rollouts/${encodeURIComponent(name)}?limit=1`);
-    const { text, request } = PLANNERS[button](rollout);
-    return {
-      name,
-      text,
-      request: request && { ...request, rollout: name, button, run: rollout.run, step: rollout.step },
-    };
+    const { bulkActions } = await fetchJson(`rollouts/${encodeURIComponent(name)}?limit=1`);
+    const { text, request } = bulkActions[button];
+    const { verb } = ACTIONS[button];
+    // If the permissions are unknown, the hub decides.
+    const verbs = request ? await fetchVerbs(name).catch(() => [verb]) : [verb];
+    return verbs.includes(verb) ? { name, text, request } : { name, text: `skipped, requires the verb ${verb}` };
   } catch (error) {
     return { name, text: `skipped, ${error.message}` };
   }
 }
 
+/**
+ * Sends the requests, and leaves only those that failed in the set, so that confirming again repeats no other.
+ * @param {Set<{rollout: string}>} unsent
+ * @param {string[]} pending Collects the rollouts whose request has no outcome yet.
+ * @param {string} reason
+ * @returns {Promise<Outcome>}
+ */
+async function sendAll(unsent, pending, reason) {
+  const errors = [];
+  const send = async (request) => {
+    const { outcome, message } = await postAction(request, reason);
+    if (outcome === "Failed") return errors.push(`${request.rollout}: ${message}`);
+    if (outcome === "Pending") pending.push(request.rollout);
+    unsent.delete(request);
+    selected.delete(request.rollout);
+  };
+  await Promise.all([...unsent].map(send));
+  const names = pending.toSorted().join(", ");
+  if (errors.length === 0) return { outcome: names ? "Pending" : "Applied", message: `${names}. Any others were applied.` };
+  const lines = [`${errors.length} failed:`, ...errors.sort(), names && `Not applied yet: ${names}`, "Any others were applied."];
+  return { outcome: "Failed", message: lines.filter(Boolean).join("\n") };
+}
+
 async function confirmAll(button, label) {
   const plans = await Promise.all([...selected].sort().map((name) => plan(name, button)));
-  const pending = new Set(plans.map(({ request }) => request).filter(Boolean));
-  // Confirming again repeats only the requests that failed.
-  const submit = async (reason) => {
-    const errors = await Promise.all(
-      [...pending].map(async (request) => {
-        const error = await postAction({ ...request, reason });
-        if (error) return `${request.rollout}: ${error}`;
-        pending.delete(request);
-        selected.delete(request.rollout);
-      }),
-    );
-    return pending.size > 0
-      ? `${pending.size} failed, and any others were applied:\n${errors.filter(Boolean).join("\n")}`
-      : "";
-  };
-  const text = `${plans.map(({ name, text: effect }) => `${name}: ${effect}`).join("\n")}\n\n${NOTES[button]}`;
+  // The user may have opened another dialog while the rollouts were loading.
+  if (byId("action-dialog").open || byId("selection").hidden) return;
+  const unsent = new Set(plans.map(({ request }) => request).filter(Boolean));
+  const pending = [];
   openDialog({
-    title: `${label}: ${pending.size} of ${plans.length} selected`,
-    text,
+    title: `${label}: ${unsent.size} of ${plans.length} selected`,
+    text: `${plans.map(({ name, text }) => `${name}: ${text}`).join("\n")}\n\n${ACTIONS[button].note}`,
     label,
-    reason: button === "Rollback" && "required",
-    submit: pending.size > 0 && submit,
+    reason: ACTIONS[button].reason,
+    submit: unsent.size > 0 ? (reason) => sendAll(unsent, pending, reason) : null,
   });
 }
 

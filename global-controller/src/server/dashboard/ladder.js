@@ -73,9 +73,10 @@ function stageHead(name, total, running, totals) {
  * @param {number} now
  */
 function stepItem(entry, view, now) {
-  const { step, kind, position } = entry;
-  const passed = view.arePassesGood ? STATES.updated : { ...STATES.updated, tone: "neutral" };
-  const style = { done: passed, current: VERDICT_STYLES[view.verdict.style], next: { tone: "neutral", icon: "" } }[
+  const { step, kind, position, bypass } = entry;
+  const passed = view.arePassesGood && !bypass ? STATES.updated : { ...STATES.updated, tone: "neutral" };
+  const done = bypass === "skipped" ? { tone: "neutral", icon: "–" } : passed;
+  const style = { done, current: VERDICT_STYLES[view.verdict.style], next: { tone: "neutral", icon: "" } }[
     position
   ];
   const title = { approval: "Approval", soak: "Soak", update: `${step.weight}% of clusters${podsSuffix(step.pods)}` }[
@@ -107,12 +108,13 @@ function stepItem(entry, view, now) {
  * @param {RunView} view
  * @param {number} now
  */
-function waitText({ step, kind, position }, { stepEndsAt }, now) {
+function waitText({ step, kind, position, bypass }, { stepEndsAt }, now) {
+  if (bypass === "skipped") return element("span", "message nowrap", "skipped");
   const until = Date.parse(stepEndsAt ?? "");
   const isCounting = position === "current" && until > now;
   const pause = isCounting
     ? `step ends in ${duration(until - now)}`
-    : step.pauseSeconds > 0 && `for ${duration(step.pauseSeconds * 1000)}`;
+    : step.pauseSeconds > 0 && (bypass ?? `for ${duration(step.pauseSeconds * 1000)}`);
   const text = [pause, step.approval && kind !== "approval" && "approval"].filter(Boolean).join(", then ");
   return withAttributes(element("span", "message nowrap", text), { title: isCounting && absoluteTime(until) });
 }

@@ -9,6 +9,7 @@ import {
   findRevision,
   group,
   link,
+  localText,
   metricTitle,
   plural,
   relativeTime,
@@ -25,13 +26,22 @@ const MAX_EXPANDED = 5;
 const LINE_CLASSES = { "+": "added", "-": "removed" };
 
 // Fills the review in the action dialog, or hides it without `data`. `data` is a rollout with the fields of one run.
-export function showReview(data) {
+// Resolves once each section shows its content or an error.
+export async function showReview(data) {
   byId("review").hidden = !data;
   byId("action-dialog").classList.toggle("wide", Boolean(data));
   if (!data) return byId("review").replaceChildren();
   const { name, uid, run, evidenceRuns, stage, revision } = data;
   const runs = evidenceRuns.map((number) => `runs/${encodeURIComponent(uid)}/${number}`);
   const showEvidence = (details) => [...measurements(details, data), eventList(details)];
+  const sections = [
+    section("Evidence so far", runs, showEvidence),
+    section(
+      stage ? `Changes in ${stage}` : "Changes",
+      [`rollouts/${encodeURIComponent(name)}/runs/${run}/diff`],
+      ([diffs]) => diffs.flatMap(diffGroup),
+    ),
+  ];
   byId("review").replaceChildren(
     group(
       "p",
@@ -40,32 +50,28 @@ export function showReview(data) {
       " · ",
       link(runLink(uid, run), "", "timeline and charts"),
     ),
-    section("Evidence so far", runs, showEvidence),
-    section(
-      stage ? `Changes in ${stage}` : "Changes",
-      [`rollouts/${encodeURIComponent(name)}/runs/${run}/diff`],
-      ([diffs]) => diffs.flatMap(diffGroup),
-    ),
+    ...sections.map(({ node }) => node),
   );
+  await Promise.all(sections.map(({ loaded }) => loaded));
 }
 
 // Each section has its own nodes, so a late response cannot appear in the review of another run.
 function section(title, paths, render) {
   const body = group("div", "review-body", element("p", "muted", "Loading…"));
-  Promise.all(paths.map(fetchJson))
+  const loaded = Promise.all(paths.map(fetchJson))
     .then(render)
     .then(
       (nodes) => body.replaceChildren(...nodes),
       (error) => body.replaceChildren(element("p", "muted", `Not available: ${error.message}`)),
     );
-  return group("section", "", element("h3", "", title), body);
+  return { node: group("section", "", element("h3", "", title), body), loaded };
 }
 
 function eventList(details) {
   const relevant = details.flatMap(({ review }) => review);
-  const items = relevant.slice(-MAX_EVENTS).map(({ at, isWarning, message }) => {
+  const items = relevant.slice(-MAX_EVENTS).map(({ at, isWarning, text }) => {
     const icon = isWarning ? element("span", "tone-risk", "▲ ") : element("span", "tone-good", "✓ ");
-    return group("li", "", icon, `${message} `, group("span", "message nowrap", relativeTime(at)));
+    return group("li", "", icon, `${localText(text)} `, group("span", "message nowrap", relativeTime(at)));
   });
   if (relevant.length > MAX_EVENTS)
     items.unshift(element("li", "muted", `${plural(relevant.length - MAX_EVENTS, "earlier event")} in the timeline`));

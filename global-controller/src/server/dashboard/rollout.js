@@ -1,6 +1,6 @@
 // A rollout's page. It answers three questions about one run: Is it going well? How far is it? What must I do?
 
-import { actionButtons, can, confirmUndo } from "./actions.js";
+import { actionButtons, actionNotes, can, confirmRestore } from "./actions.js";
 import { drawCharts } from "./chart.js";
 import {
   button,
@@ -41,6 +41,8 @@ const HEALTH = {
 const healthOf = ({ healthy }) => HEALTH[healthy] ?? { rank: 1, tone: "neutral", text: "◌ Health unknown" };
 // The time between requests for each kind of chart data.
 const REFRESH_MILLIS = { measurements: 3_000, "old-version": 8_000 };
+// The delay before a failed request for the history is repeated.
+const RETRY_MILLIS = 3_000;
 // The charts no longer change this long after the end of a run.
 const SETTLED_AFTER_MILLIS = 11 * 60_000;
 
@@ -54,7 +56,7 @@ export function drawRollout(page, now) {
   const views = page.runViews;
   const view =
     views.find(({ run }) => String(run) === currentView().focus) ?? views.find(({ run }) => run === page.defaultRun);
-  const buttons = actionButtons(rollout, view);
+  const buttons = actionButtons(page, view);
   drawEvidence(rollout, view, now);
   const { banner, primary } = verdictBanner(view, buttons, runLink(rollout.uid, view.run));
   const tab = (one) =>
@@ -66,12 +68,15 @@ export function drawRollout(page, now) {
     ? element("span", "chip", `${versionOf(findRevision(rollout, rollout.queuedRevision))} is queued`)
     : "";
   const others = buttons.filter((one) => one !== primary);
+  // The rollout's version says what the clusters run, such as "v1 (v2 rolled back)".
+  const version = view.run === rollout.run || view.hasFailed ? (rollout.version ?? "") : view.version;
   patch(
     byId("rollout-head"),
-    group("h2", "", rollout.name, " ", element("span", "muted", view.version)),
+    group("h2", "", rollout.name, " ", element("span", "muted", version)),
     group("div", "chips", ...(views.length > 1 ? views.toReversed().map(tab) : []), queued),
     group("div", "menu", fold("actions", "Actions", others.length > 0 ? [group("div", "", ...others)] : [])),
   );
+  patch(byId("action-notes"), ...actionNotes(page));
   patch(byId("verdict"), banner);
   patch(byId("progress"), ...ladder(view, now, page));
   const details = [
@@ -159,7 +164,7 @@ async function loadHistory(rollout, list, key) {
           .map((image) => image.split("/").at(-1))
           .join(", ") || objectCount(payload);
       const item = runListItem({ ...run, uid: rollout.uid }, summary);
-      if (can("deploy") && run.isRestorable) item.append(button("Restore revision", () => confirmUndo(run)));
+      if (can("deploy") && run.isRestorable) item.append(button("Restore revision", () => confirmRestore(name, run.revision)));
       return item;
     });
     const shown = new Set(runs.map(({ run }) => `${rollout.uid}/${run}`));
@@ -170,14 +175,10 @@ async function loadHistory(rollout, list, key) {
     );
     list.replaceChildren(...items, ...(runs.length < rollout.run ? [older] : []));
   } catch (error) {
-    list.replaceChildren(
-      group(
-        "li",
-        "muted",
-        `Failed to load the history: ${error.message} `,
-        button("Try again", () => delete list.dataset.shown),
-      ),
-    );
+    if (list.dataset.shown !== key) return;
+    list.replaceChildren(element("li", "muted", `Failed to load the history. Retrying: ${error.message}`));
+    // The next redraw loads it again, and keeps this message until then.
+    setTimeout(() => list.dataset.shown === key && setData(list, { shown: rollout.uid }), RETRY_MILLIS);
   }
 }
 

@@ -8,6 +8,7 @@ import {
   duration,
   element,
   group,
+  localText,
   patch,
   plural,
   podsSuffix,
@@ -41,6 +42,7 @@ const SEGMENTS = {
 // The history does not say whether a success was measured, so it is not green.
 export const OUTCOME_TONES = {
   Succeeded: "active",
+  RollingBack: "bad",
   RolledBack: "bad",
   Failed: "person",
   Aborted: "bad",
@@ -113,20 +115,21 @@ function draw(details) {
   setText(byId("run-heading"), `${details.rollout} ${versionOf(details)}, run ${details.run}`);
   byId("back").href = viewLink({ rollout: details.rollout });
   setText(byId("back"), `Rollout ${details.rollout}`);
-  const outcome = details.outcome ?? "InProgress";
+  const outcome = details.outcome ?? (details.isRollingBack ? "RollingBack" : "InProgress");
   byId("run-outcome").className = `phase tone-${OUTCOME_TONES[outcome] ?? "active"}`;
   setText(byId("run-outcome"), sentenceCase(outcome));
   byId("run").dataset.outcome = outcome;
   const took = finished ? `, took ${duration(finished - started)}` : "";
   const clusters = details.members ? `, ${plural(details.members, "cluster")}` : "";
   const expedited = details.expeditedBy ? `, expedited by ${details.expeditedBy}` : "";
+  const rolledBack = details.rolledBackBy ? `, rolled back by ${details.rolledBackBy}` : "";
   byId("run-summary").replaceChildren(
     "Started ",
     relativeTime(started),
-    `${took}${clusters}${expedited} · `,
+    `${took}${clusters}${expedited}${rolledBack} · `,
     ...revisionDetails(details),
   );
-  setText(byId("run-reason"), details.reason ?? "");
+  setText(byId("run-reason"), localText(details.reasonText));
   byId("run-payload").replaceChildren(...(details.payload ?? []).map((line) => element("p", "image", line)));
   setText(byId("run-trace"), details.traceId ? `Trace ${details.traceId}` : "");
   setText(byId("run-gaps"), describeGaps(details));
@@ -240,7 +243,8 @@ function drawEvents({ decisions }, started) {
   patch(
     byId("run-events"),
     ...entries.map((entry, index) => {
-      const { kind, reason, role, message, repeats } = entry;
+      const { kind, reason, role, repeats } = entry;
+      const message = localText(entry.text);
       const usual = kind === "Warning" ? STATES.atRisk : { icon: "·" };
       const { tone, icon: usualIcon } = DELAY_EVENTS[reason] ?? usual;
       const icon = role === "userAction" ? "☻" : usualIcon;
@@ -249,7 +253,7 @@ function drawEvents({ decisions }, started) {
       const more = fold(
         `repeats ${index}`,
         `${repeats.length} more`,
-        repeats.map((one) => group("p", "", timeOf(one), ` ${one.message}`)),
+        repeats.map((one) => group("p", "", timeOf(one), ` ${localText(one.text)}`)),
       );
       const item = group(
         "li",

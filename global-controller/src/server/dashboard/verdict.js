@@ -25,7 +25,7 @@ export function verdictBanner(view, buttons, runUrl) {
     group(
       "div",
       "verdict-text",
-      group("h3", "", verdict.text, subject ? element("small", "", ` ${subject}`) : ""),
+      group("h3", "", verdict.badge, subject ? element("small", "", ` ${subject}`) : ""),
       element("p", "advice", localText(advice.sentence)),
     ),
     group("div", "verdict-action", primary ?? evidence),

@@ -89,7 +89,7 @@ impl Ladder<'_> {
         }
         let mut shown = BTreeSet::new();
         let mut result = Vec::new();
-        for StepSummary { step, kind, position, members } in steps {
+        for StepSummary { step, kind, position, bypass, members } in steps {
             totals.is_canary |= position == StepPosition::Current && step.pods.is_some();
             let mut states = BTreeMap::<_, usize>::new();
             let mut clusters = Vec::new();
@@ -106,6 +106,7 @@ impl Ladder<'_> {
                 clusters.iter().take(MAX_NAMED).map(|(state, member)| self.describe(member, *state)).collect();
             result.push(json!({
                 "step": step, "kind": kind, "position": position, "total": clusters.len(), "states": states, "clusters": named,
+                "bypass": bypass,
             }));
         }
         result

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::actions::Offers;
 use super::index::{Fleet, Index, MAX_GROUPS};
 use super::ladder::build_ladder;
 use super::list::build_list_item;
@@ -136,7 +137,11 @@ fn rollout(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) 
         row.to_json(listed.map(|cluster| cluster.message.as_str()))
     });
     body["rollout"] = json!(*view);
-    body["rollout"]["isPausable"] = json!(view.is_pausable());
+    let offers = Offers { rollout: &view, snapshot: snapshot.as_ref() };
+    body["bulkActions"] = offers.list_bulk();
+    body["pendingActions"] = json!(offers.list_pending());
+    body["restore"] =
+        json!(query.restore.as_ref().map(|revision| offers.offer_restore(&crds::Revision(revision.as_str().into()))));
     let policies = view.policies.iter().map(|one| json!(Text(format!("Policy {}: {}", one.name, one.requirements))));
     body["policyTexts"] = policies.collect();
     let images = index.images(&view.uid);
@@ -169,11 +174,12 @@ fn list_runs(view: &RolloutView) -> (Vec<RunFocus<'_>>, i64) {
 
 fn describe_run(focus: &RunFocus<'_>, snapshot: Option<&Snapshot>, states: &BTreeMap<&str, DisplayState>) -> Value {
     let run = snapshot.and_then(|snapshot| snapshot.state.runs.iter().find(|run| run.number.get() == focus.number));
+    let offers = Offers { rollout: focus.rollout, snapshot }.list(focus.number);
     let Some((run, snapshot)) = run.zip(snapshot) else {
-        return focus.to_json(focus.rollout.version.as_deref().unwrap_or_default());
+        return focus.to_json(focus.rollout.version.as_deref().unwrap_or_default(), &offers);
     };
     let version = focus.rollout.version_of(&run.revision);
-    let mut item = focus.to_json(if version.is_empty() { run.revision.short() } else { version });
+    let mut item = focus.to_json(if version.is_empty() { run.revision.short() } else { version }, &offers);
     item["revision"] = json!(run.revision);
     item["ladder"] = build_ladder(run, focus, snapshot, states);
     item

@@ -56,6 +56,8 @@ pub(crate) struct PageQuery {
     pub(super) group: Option<Grouping>,
     /// On the page of a rollout, lists only the members of this group.
     pub(super) value: Option<String>,
+    /// On the page of a rollout, also describes the restore of this revision.
+    pub(super) restore: Option<String>,
 }
 
 /// The state of a row, most urgent first. Each table uses some of them.

@@ -5,6 +5,8 @@ use rollout_core::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::text::Text;
+
 /// The phases that the timeline shows. A run has ended in the others.
 const ACTIVE_PHASES: [&str; 5] = ["Updating", "Pausing", "AwaitingApproval", "Soaking", "RollingBack"];
 /// The normal Events that are evidence for an approver.
@@ -24,6 +26,9 @@ pub(crate) fn build_run_page(details: &RunDetails) -> Value {
     page["endedAt"] = json!(ended_at);
     page["isFinal"] = json!(ended_at.is_some() && !is_in_window);
     page["isRolledBack"] = json!(matches!(run.outcome, Some(RunOutcome::RolledBack | RunOutcome::Aborted)));
+    page["isRollingBack"] =
+        json!(run.outcome.is_none() && decisions.last().is_some_and(|last| last.phase == "RollingBack"));
+    page["reasonText"] = json!(Text(run.reason.clone()));
     page["timeline"] = build_timeline(decisions, ended_at);
     let has_successor = run.outcome == Some(RunOutcome::Superseded);
     page["review"] = list_review_events(decisions, &run.revision.with_version(&run.info.version), has_successor);
@@ -31,7 +36,14 @@ pub(crate) fn build_run_page(details: &RunDetails) -> Value {
     page["marks"] = json!(list_marks(decisions));
     for (index, decision) in decisions.iter().enumerate() {
         for (position, event) in decision.events.iter().enumerate() {
-            page["decisions"][index]["events"][position]["role"] = json!(classify_event(&event.reason, &run.reason));
+            let shown = &mut page["decisions"][index]["events"][position];
+            let is_requested = event.reason == "RollbackStarted" && run.rolled_back_by.is_some();
+            shown["role"] = json!(if is_requested {
+                Some(EventRole::UserAction)
+            } else {
+                classify_event(&event.reason, &run.reason)
+            });
+            shown["text"] = json!(Text(event.message.clone()));
         }
     }
     page
@@ -63,13 +75,14 @@ pub(crate) fn list_marks(decisions: &[DecisionRecord]) -> Vec<Value> {
 }
 
 fn to_mark(decision: &DecisionRecord) -> Option<Value> {
-    let event = decision.events.iter().rfind(|event| match event.reason.as_str() {
-        "RollbackStarted" | "MemberRetryPlanned" => true,
+    let reason = decision.events.iter().rev().find_map(|event| match event.reason.as_str() {
+        "RollbackStarted" | "Aborted" | "RevertStarted" => Some("RollbackStarted"),
+        "MemberRetryPlanned" => Some("MemberRetryPlanned"),
         // Step 0 is the approval before a stage, which updates no cluster.
-        "StepStarted" => decision.step > 0,
-        _ => false,
+        "StepStarted" if decision.step > 0 => Some("StepStarted"),
+        _ => None,
     })?;
-    Some(json!({"at": decision.at, "stage": decision.stage, "step": decision.step, "reason": event.reason}))
+    Some(json!({"at": decision.at, "stage": decision.stage, "step": decision.step, "reason": reason}))
 }
 
 fn is_window_open(decisions: &[DecisionRecord]) -> bool {
@@ -124,7 +137,7 @@ fn list_review_events(decisions: &[DecisionRecord], revision_name: &str, has_suc
         let is_resolved = is_gate_wait(event) && (has_successor || last_pass.is_some_and(|pass| index < pass));
         if (is_warning && !is_resolved) || EVIDENCE_EVENTS.contains(&event.reason.as_str()) {
             let message = event.message.strip_prefix(&prefix).unwrap_or(&event.message);
-            listed.push(json!({"at": at, "isWarning": is_warning, "message": message}));
+            listed.push(json!({"at": at, "isWarning": is_warning, "message": message, "text": Text::from(message)}));
         }
     }
     Value::Array(listed)
@@ -241,6 +254,11 @@ mod tests {
         assert!(list_marks(&decisions).is_empty());
         decisions[0].step = 1;
         assert_eq!(list_marks(&decisions), [json!({"at": 0, "stage": "", "step": 1, "reason": "StepStarted"})]);
+    }
+
+    #[test]
+    fn chart_marks_an_abort_as_a_rollback() {
+        assert_eq!(list_marks(&with_events(&[("Warning", "Aborted")]))[0]["reason"], "RollbackStarted");
     }
 
     #[test]

@@ -37,6 +37,14 @@ pub(super) struct RolloutView {
     pub name: String,
     /// `metadata.uid`, used in links to the rollout's runs.
     pub uid: String,
+    /// `metadata.generation`.
+    #[serde(skip)]
+    pub generation: Option<i64>,
+    /// The revision of the spec, if that is valid.
+    #[serde(skip)]
+    pub spec_revision: Option<Revision>,
+    #[serde(skip)]
+    pub rollback_mode: crds::RollbackMode,
     pub labels: BTreeMap<String, String>,
     /// The namespaces that the spec changes.
     pub namespaces: BTreeSet<String>,
@@ -128,33 +136,6 @@ impl RunView {
             status,
         }
     }
-
-    /// Returns what an approval of the run does. `runs` are all runs in progress.
-    pub fn describe_approval(&self, runs: &[Self]) -> String {
-        let RunStatus { stage, step, waiting_on, .. } = &self.status;
-        let name = self.revision_name();
-        if waiting_on.reason == Reason::PodCanaryUnsupported {
-            return format!(
-                "Updates all pods to revision {name} in the clusters of this step that cannot have a pod canary."
-            );
-        }
-        if *step > 0 {
-            let of_stage = if stage.is_empty() { String::new() } else { format!(" of stage {stage}") };
-            return format!("Approves step {step}{of_stage} for revision {name}, so that its run continues.");
-        }
-        let mut sentences =
-            vec![format!("Approves revision {name} for stage {stage}, so that its clusters are updated.")];
-        for other in runs {
-            if other.status.run < self.status.run && other.status.stage == *stage && !other.has_entered {
-                sentences.push(format!("It replaces {}, which waits there too.", other.revision_name()));
-            }
-        }
-        sentences.join(" ")
-    }
-
-    fn revision_name(&self) -> String {
-        self.status.revision.with_version(&self.status.version)
-    }
 }
 
 /// Returns the number under which a run started, and those of its latest successors. Each edit of the strategy starts one.
@@ -232,6 +213,12 @@ impl RolloutView {
             degraded: message_if_true(&status, conditions, "Degraded").cloned(),
             version: version.or_else(|| Some(status.revision.as_ref()?.short().to_owned())),
             uid: object.metadata.uid.clone().unwrap_or_default(),
+            generation: object.metadata.generation,
+            spec_revision: rollout.and_then(|rollout| rollout.payload.as_ref()).map(|payload| payload.revision.clone()),
+            rollback_mode: rollout
+                .map(|rollout| rollout.failures.mode)
+                .or(run.map(|run| run.rules.mode))
+                .unwrap_or_default(),
             phase: status.phase,
             paused,
             run: status.run,
@@ -543,34 +530,6 @@ mod tests {
         {
             run.number = RunNumber::new(number);
             assert_eq!(json!(list_evidence_runs(&run, &history)), expected);
-        }
-    }
-
-    fn awaiting_approval(run: i64, stage: &str, step: i32) -> RunView {
-        let status = json!({
-            "run": run, "revision": format!("{run}a"), "stage": stage, "step": step,
-            "waitingOn": {"reason": "Approval", "message": ""},
-        });
-        let view = RunView::of(serde_json::from_value(status).unwrap(), &[], &[], false);
-        RunView { has_entered: step > 0, ..view }
-    }
-
-    #[test]
-    fn approval_replaces_the_earlier_runs_that_wait_for_the_same_stage() {
-        let runs = [
-            awaiting_approval(1, "prod", 1),
-            awaiting_approval(2, "prod", 0),
-            awaiting_approval(3, "prod", 0),
-            awaiting_approval(4, "dev", 0),
-        ];
-        let expected = [
-            "Approves step 1 of stage prod for revision 1a, so that its run continues.",
-            "Approves revision 2a for stage prod, so that its clusters are updated.",
-            "Approves revision 3a for stage prod, so that its clusters are updated. It replaces 2a, which waits there too.",
-            "Approves revision 4a for stage dev, so that its clusters are updated.",
-        ];
-        for (run, text) in runs.iter().zip(expected) {
-            assert_eq!(run.describe_approval(&runs), text);
         }
     }
 }

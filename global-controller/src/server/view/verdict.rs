@@ -1,13 +1,16 @@
 //! How one run of a rollout is going, and what its user should do.
 
-use crds::{ActionKind, GateStatus, NextStep, Phase, Reason, Verdict, WaitKind, WaitingOnStatus};
+use crds::{GateStatus, NextStep, Phase, Reason, RollbackMode, Verdict, WaitKind, WaitingOnStatus};
 use rollout_core::{Outlook, RunNumber};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::actions::{Button, Offer};
 use super::query::DisplayState;
 use super::text::{Text, capitalize};
 use super::types::{RolloutView, RunView};
+
+const NOTHING_TO_DO: &str = "Nothing to do.";
 
 /// A rollout as one of its runs sees it. In a pipeline, each run has its own state.
 #[derive(Clone, Copy)]
@@ -33,18 +36,6 @@ enum Style {
     Verifying,
     #[serde(untagged)]
     State(DisplayState),
-}
-
-/// A button that the advice can suggest. `Continue` ends a pause, and `Resume` a hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-enum Button {
-    Approve,
-    Review,
-    Continue,
-    Resume,
-    Retry,
-    Abort,
-    Rollback,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -115,8 +106,8 @@ impl<'a> RunFocus<'a> {
     }
 
     /// Returns everything that the page shows about the run, except its ladder. `version` names its revision.
-    pub fn to_json(self, version: &str) -> Value {
-        let advice = self.advise(version);
+    pub fn to_json(self, version: &str, offers: &[Offer]) -> Value {
+        let advice = self.mention_pause(self.advise(version));
         let reason = self.waiting.map(|waiting| &waiting.reason);
         let timer = self.waiting.filter(|waiting| matches!(waiting.reason, Reason::Pause | Reason::Soak));
         let (risk_metric, blind_metric, retried) = match self.outlook {
@@ -135,7 +126,7 @@ impl<'a> RunFocus<'a> {
             "verdict": self.verdict(),
             "details": self.details(&advice.sentence),
             "advice": advice,
-            "effects": self.describe_effects(),
+            "actions": offers,
             "hasFailed": self.state == DisplayState::RolledBack || self.phase == Some(Phase::Failed),
             "stepEndsAt": timer.and_then(|waiting| waiting.until.as_ref()),
             // A step that passed is no longer good news after a rollback, and without analysis it never was.
@@ -179,8 +170,30 @@ impl<'a> RunFocus<'a> {
             (_, Some(Phase::RolledBack)) => (usual, "Rolled back"),
             (_, phase) => (usual, phase.map_or("New", Phase::as_str)),
         };
-        let suffix = if self.rollout.paused && self.state != DisplayState::Paused { ", paused" } else { "" };
+        let suffix = if self.is_pause_outranked() { ", paused" } else { "" };
         json!({"style": style, "text": text, "badge": format!("{text}{suffix}")})
+    }
+
+    /// Returns whether the rollout is paused, although the state of the run is another.
+    fn is_pause_outranked(&self) -> bool {
+        self.rollout.paused && self.state != DisplayState::Paused
+    }
+
+    /// Adds the pause to the advice on another state, because the pause outlasts that state.
+    fn mention_pause(&self, mut advice: Advice) -> Advice {
+        if !self.is_pause_outranked() {
+            return advice;
+        }
+        let pause =
+            "The rollout is paused, so neither this release nor the next one updates a cluster until someone resumes.";
+        let sentence = &advice.sentence.0;
+        let sentence = if sentence == NOTHING_TO_DO {
+            pause.to_owned()
+        } else {
+            format!("{}. {pause}", sentence.trim_end_matches('.'))
+        };
+        advice.buttons.push(Button::Continue);
+        Advice { sentence: Text(sentence), ..advice }
     }
 
     fn title(&self) -> &'a str {
@@ -230,7 +243,7 @@ impl<'a> RunFocus<'a> {
                 Some(waiting) if !is_routine(waiting) || waiting.reason == Reason::MemberHealth => {
                     Advice::new(&waiting.message, &[]).about(self.title())
                 }
-                _ => Advice::new(self.describe_unmeasured().as_deref().unwrap_or("Nothing to do."), &[]),
+                _ => Advice::new(self.describe_unmeasured().as_deref().unwrap_or(NOTHING_TO_DO), &[]),
             },
         }
     }
@@ -255,6 +268,10 @@ impl<'a> RunFocus<'a> {
                 Advice::new(&format!("Check the traffic and Prometheus for {message}."), &[])
             }
             Some(Outlook::Retry { .. }) => self.advise_on_retry(),
+            _ if self.rollout.rollback_mode == RollbackMode::Manual => Advice::new(
+                "Rollback is manual: if this lasts, the updated clusters keep this release until a person rolls it back.",
+                &[Button::Abort, Button::Rollback],
+            ),
             _ => Advice::new(
                 "You need not act: if this lasts, the release is stopped automatically.",
                 &[Button::Abort, Button::Rollback],
@@ -320,27 +337,6 @@ impl<'a> RunFocus<'a> {
             "queries": queries,
             "queriedAt": source.and_then(|gate| gate.measured_at.as_ref()),
         })
-    }
-
-    /// Returns the dialog texts of the buttons whose effect depends on the run's state. The others are null.
-    fn describe_effects(&self) -> Value {
-        let rollout = self.rollout;
-        let of_run = self.active.map(|run| &run.status.waiting_on);
-        // If both offer a resume, the button is that of the rollout.
-        let own = of_run.filter(|_| !rollout.available_actions.contains(&ActionKind::Resume));
-        let others = rollout.runs.iter().map(|run| &run.status.waiting_on);
-        let resume = own
-            .or(rollout.waiting_on.as_ref())
-            .into_iter()
-            .chain(others)
-            .find_map(|waiting| Some(Text(format!("{}\n\n{}", waiting.message, waiting.reason.resume_effect()?))));
-        let drift = of_run.or(rollout.waiting_on.as_ref()).filter(|waiting| waiting.reason == Reason::Drifted);
-        let retry = drift.zip(rollout.accepted_revision.as_ref()).map(|(waiting, revision)| {
-            let name = revision.with_version(rollout.version_of(revision));
-            Text(format!("{}\n\nRestores revision {name} there, which overwrites those changes.", waiting.message))
-        });
-        let approve = self.active.map(|run| Text(run.describe_approval(&rollout.runs)));
-        json!({"Resume": resume, "Retry": retry, "Approve": approve})
     }
 }
 

@@ -182,7 +182,7 @@ fn view_with_status(fields: &Value) -> types::RolloutView {
 }
 
 fn latest_run(view: &types::RolloutView) -> Value {
-    verdict::RunFocus::of_rollout(view).to_json("v2")
+    verdict::RunFocus::of_rollout(view).to_json("v2", &[])
 }
 
 #[test]
@@ -199,12 +199,6 @@ fn first_next_step_of_a_hold_is_its_button_or_its_second_sentence() {
         let run = latest_run(&view_with_status(&json!({"phase": "Holding", "waitingOn": waiting})));
         assert_eq!(run["advice"], json!({"subject": "No request metrics", "sentence": [sentence], "buttons": buttons}));
         assert_eq!(json!([run["details"]["title"], run["details"]["lines"]]), json!(["Next steps", []]));
-        assert!(
-            run["effects"]["Resume"][0]
-                .as_str()
-                .unwrap()
-                .ends_with(crds::Reason::NoRequestMetrics.resume_effect().unwrap())
-        );
     }
 }
 
@@ -218,6 +212,45 @@ fn abort_is_the_button_while_users_may_be_affected() {
         let advice = &latest_run(&view_with_status(&json!({"phase": phase, "waitingOn": waiting})))["advice"];
         assert_eq!(json!([advice["sentence"], advice["buttons"]]), json!([[message], ["Abort"]]), "{reason}");
     }
+}
+
+/// Returns the view of a run that is slower than its baseline.
+fn view_at_risk() -> types::RolloutView {
+    let slow = rollout_core::Outlook::Metric { metric: "mean-duration".into(), message: "m000 is slow".into() };
+    view_with_status(&json!({"phase": "Verifying", "run": 1}))
+        .with_outlooks([(RunNumber::new(1), slow)].into(), &[].into())
+}
+
+#[test]
+fn banner_shows_a_pause_beside_any_other_verdict() {
+    for view in [view_at_risk(), view_with_status(&json!({"phase": "Succeeded", "run": 1}))] {
+        let advice = &latest_run(&types::RolloutView { paused: true, ..view })["advice"];
+        assert!(advice["sentence"][0].as_str().unwrap().contains("The rollout is paused"), "{advice}");
+        assert_eq!(advice["buttons"].as_array().unwrap().last().unwrap(), "Continue");
+    }
+}
+
+#[test]
+fn risk_asks_for_a_person_only_if_rollback_is_manual() {
+    for (rollback_mode, start) in
+        [(crds::RollbackMode::Manual, "Rollback is manual"), (crds::RollbackMode::Automatic, "You need not act")]
+    {
+        let advice = &latest_run(&types::RolloutView { rollback_mode, ..view_at_risk() })["advice"];
+        assert!(advice["sentence"][0].as_str().unwrap().starts_with(start), "{advice}");
+    }
+}
+
+#[test]
+fn rule_44_unreadable_rollout_offers_the_resume_that_rebuilds_it() {
+    let waiting = json!({"reason": "RecordsUnreadable", "message": "Unreadable."});
+    let view =
+        view_with_status(&json!({"run": 1, "revision": "7a", "waitingOn": waiting, "availableActions": ["Resume"]}));
+    let offers = json!(actions::Offers { rollout: &view, snapshot: None }.list(1));
+    let resume = offers.as_array().unwrap().last().unwrap();
+    assert_eq!(
+        json!([resume["button"], resume["request"]["revision"], resume["request"]["effect"]]),
+        json!(["Resume", "7a", ""])
+    );
 }
 
 #[test]

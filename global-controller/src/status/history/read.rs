@@ -54,7 +54,7 @@ pub(crate) fn to_api_run(state: &RolloutState, run: &RunHistoryEntry) -> crds::R
         outcome,
         reason,
         expedited_by,
-        authors: _,
+        authors,
         strategy,
     } = run;
     crds::RunSummary {
@@ -66,6 +66,7 @@ pub(crate) fn to_api_run(state: &RolloutState, run: &RunHistoryEntry) -> crds::R
         finished_at: finished_at.map(Timestamp::to_time),
         outcome: *outcome,
         reason: reason.clone(),
+        rolled_back_by: authors.rolled_back_by.clone(),
         expedited_by: expedited_by.clone(),
         strategy: strategy.clone(),
     }

@@ -9,8 +9,9 @@ use crds::{
 };
 use kube::ResourceExt as _;
 use kube::api::ListParams;
-use rollout_client::action::{ActionRequest, fetch_rollout, is_observed, outcome};
+use rollout_client::action::{ActionRequest, fetch_rollout, outcome};
 use rollout_client::revision::{format_revision, spec_revision, version_in_status};
+use rollout_client::spec::{Preconditions, is_observed};
 use rollout_client::{HubClient, pause, run, with_timeout};
 
 use crate::commands::action::WaitOptions;
@@ -29,7 +30,6 @@ pub(crate) enum Operation<'a> {
 }
 
 /// What the user confirms for one rollout.
-#[derive(PartialEq)]
 pub(super) struct Plan {
     pub name: String,
     pub revision: Revision,
@@ -39,6 +39,20 @@ pub(super) struct Plan {
     pub details: Vec<String>,
     /// Names the UID, run and revision, so it cannot affect a release that arrives during the prompt.
     pub action: Option<RolloutActionSpec>,
+    /// Does the same for a pause and its end, which change the spec.
+    pub preconditions: Preconditions,
+}
+
+impl Plan {
+    /// Returns whether both plans do the same to the same run. That run may have advanced in between.
+    pub fn has_effect_of(&self, other: &Self) -> bool {
+        let run = |plan: &Self| plan.action.as_ref().map(|spec| spec.run);
+        // A revision that was listed before its start is still the one that the user wants to expedite.
+        (run(self) == run(other) || self.effect == Effect::Expedite)
+            && self.revision == other.revision
+            && self.effect == other.effect
+            && self.details == other.details
+    }
 }
 
 #[derive(Debug, PartialEq)]
@@ -128,15 +142,38 @@ impl Operation<'_> {
         let revision = action.as_ref().map(|spec| spec.revision.clone()).or_else(|| spec_revision(rollout));
         let revision = revision.unwrap_or_else(|| Revision("none".into()));
         let version = rollout.status.as_ref().map_or("", |status| version_in_status(status, &revision)).to_owned();
-        let details = match (&effect, pause::find_hold(rollout)) {
-            (Effect::Waive(Reason::EarlierRevisionRejected | Reason::Rollback), Some(hold)) => hold.details.clone(),
-            (Effect::Approve(_) | Effect::Expedite | Effect::Retry, _) if rollout.spec.paused => {
-                vec!["stays paused until resume".to_owned()]
-            }
-            _ => Vec::new(),
-        };
-        Ok(Plan { name: rollout.name_any(), revision, version, effect, details, action })
+        let details = list_details(rollout, &effect, &revision);
+        let preconditions = Preconditions::of_spec(rollout);
+        Ok(Plan { name: rollout.name_any(), revision, version, effect, details, action, preconditions })
     }
+}
+
+/// Returns what the name of an effect does not say.
+fn list_details(rollout: &ClusterScopeRollout, effect: &Effect, revision: &Revision) -> Vec<String> {
+    let status = &rollout.status.clone().unwrap_or_default();
+    if matches!(effect, Effect::Waive(Reason::EarlierRevisionRejected | Reason::Rollback)) {
+        // The action names the latest run, but it also starts the revision of the spec.
+        let unstarted = spec_revision(rollout).filter(|desired| desired != revision);
+        let mut details = pause::find_hold(rollout).map(|hold| hold.details.clone()).unwrap_or_default();
+        details.extend(unstarted.map(|desired| format!("the spec has {}", format_revision(status, &desired))));
+        return details;
+    }
+    let mut details = Vec::new();
+    if *effect == Effect::Pause && status.runs.is_empty() {
+        details.push("no run in progress; holds the next release");
+    }
+    if *effect == Effect::Retry && status.quarantined_revisions.contains(revision) {
+        details.push("ends its quarantine");
+    }
+    let awaits_full_update =
+        |run: &RunStatus| run.revision == *revision && run.waiting_on.reason == Reason::PodCanaryUnsupported;
+    if matches!(effect, Effect::Approve(_)) && status.runs.iter().any(awaits_full_update) {
+        details.push("updates all pods, without a pod canary");
+    }
+    if matches!(effect, Effect::Approve(_) | Effect::Expedite | Effect::Retry) && rollout.spec.paused {
+        details.push("stays paused until resume");
+    }
+    details.into_iter().map(str::to_owned).collect()
 }
 
 /// Returns the rollbacks and aborts with this reason that were not rejected. Fails if the actions could not be listed.
@@ -360,6 +397,19 @@ mod tests {
         let plan = action(ActionRequest::Resume { revision: None }).plan(&held, &[]).unwrap();
         assert_eq!(plan.effect, Effect::Waive(Reason::EarlierRevisionRejected));
         assert_eq!(plan.details, ["app:v2, proxy:v2"]);
+    }
+
+    #[test]
+    fn rule_44_listed_retry_does_not_end_a_later_quarantine() {
+        let plan = |step: i32, is_quarantined: bool| {
+            let rollout = rollout(|revision| {
+                json!({"step": step, "revisions": [{"revision": revision, "availableActions": ["Retry"]}],
+                       "quarantinedRevisions": Vec::from_iter(is_quarantined.then_some(revision))})
+            });
+            action(ActionRequest::Retry { catch_up: false, revision: None }).plan(&rollout, &[]).unwrap()
+        };
+        assert!(plan(2, false).has_effect_of(&plan(1, false)));
+        assert!(!plan(1, true).has_effect_of(&plan(1, false)));
     }
 
     #[test]

@@ -1,12 +1,12 @@
 //! The `Approve` action lets a step continue after its pause.
 
-use crds::{ActionKind, ActionOutcome, Reason};
+use crds::{ActionKind, ActionOutcome};
 
 use super::{
     ActionProgress, ActionResult, MAX_ACTIONS_PER_DECISION, format_author, is_handled, record_outcome,
     remaining_capacity, target_run, was_created_before,
 };
-use crate::action_checks::{Rejection, check_approve, check_not_deleted, check_revision};
+use crate::action_checks::{Rejection, awaits_full_update_since, check_approve, check_not_deleted, check_revision};
 use crate::common::{RunId, StageName, format};
 use crate::decide::authors::record_action;
 use crate::decide::draft::Draft;
@@ -62,9 +62,9 @@ fn answers_hold(draft: &Draft<'_>, run: &Run, action: &ActionInfo) -> bool {
     let spec = &action.spec;
     let is_at_step = *run.stage_name() == spec.stage && format::status_count(run.step_number()) == spec.step;
     // A user who approves the step in advance expects its canary to be tested first.
-    let held_since = draft.state.header.alerts.held_since(run.number, &Reason::PodCanaryUnsupported);
-    let is_after_hold = held_since.is_some_and(|since| !was_created_before(action, since));
-    run.guards_pods() && run.revision == spec.revision && is_at_step && is_after_hold
+    let is_after_hold =
+        awaits_full_update_since(run, &draft.state).is_some_and(|since| !was_created_before(action, since));
+    run.revision == spec.revision && is_at_step && is_after_hold
 }
 
 /// Checks that an approval names the revision of its run, and a step that can still be approved.

@@ -3,13 +3,14 @@
 
 use super::{ActionProgress, ActionResult, check_not_before_store_loss, check_rollout, format_author, target_run};
 use crate::action_checks::{ResumeEffect, check_not_deleted, check_resume, check_revision};
+use crate::action_effects::{STORE_HOLD_RELEASE, describe_release};
 use crate::common::{MemberName, RunId, RunNumber, Timestamp, format};
 use crate::decide::build_assignment;
 use crate::decide::draft::Draft;
 use crate::holds::may_end_phase;
 use crate::model::run::UpdatedBefore;
 use crate::model::{ActionInfo, ClusterContent, EventKind, Removal, RollbackCheck, Run, RunPhase, Waiver};
-use crate::planning::image_holds::{held_images, held_payloads};
+use crate::planning::image_holds::held_payloads;
 use crate::progress::category::Category;
 use crate::waiting::WaitingOn;
 
@@ -35,27 +36,19 @@ pub(super) fn handle_resume(draft: &mut Draft<'_>, action: &ActionInfo) -> Actio
     let (subject, effect) = match check_resume(named, waiting.as_ref(), &draft.state)? {
         ResumeEffect::ReleaseStoreHold => {
             draft.state.header.rebuilt_at = None;
-            let effect = "The run continues by restarting its current step or finishing its rollback.";
-            (format!("Run {latest}"), effect.to_owned())
+            (format!("Run {latest}"), STORE_HOLD_RELEASE.to_owned())
         }
         ResumeEffect::ReleaseRevisions { rejected } => {
-            let effect = match held_images(&draft.state, draft.inputs).as_slice() {
-                [] => format!("The revisions that were submitted after {} continue.", rejected.short()),
-                [image] => format!("Rolled-back image {image} is allowed again, and the held revisions continue."),
-                images => format!(
-                    "Rolled-back images {} are allowed again, and the held revisions continue.",
-                    format::list(images)
-                ),
-            };
+            let effect = describe_release(&rejected, &draft.state, draft.inputs);
             release_revisions(draft);
             ("Rollout".to_owned(), effect)
         }
         ResumeEffect::Reapply(id) => (format!("Run {}", action.spec.run), reapply_undone(draft, id)),
         ResumeEffect::Waive(id, waiver) => {
             let now = draft.inputs.now;
-            let effect = draft.update_run(id, |run, _| apply_waiver(run, waiver, now)).unwrap_or_default();
+            draft.update_run(id, |run, _| apply_waiver(run, waiver, now));
             draft.discard_tally();
-            (format!("Run {}", action.spec.run), effect.to_owned())
+            (format!("Run {}", action.spec.run), waiver.describe().to_owned())
         }
     };
     draft.emit_event(EventKind::Normal, "Resumed", &format!("{subject} resumed {}. {effect}", format_author(action)));
@@ -100,48 +93,18 @@ fn find_hold(draft: &mut Draft<'_>, id: RunId) -> Option<WaitingOn> {
     may_end_phase(view).err()
 }
 
-/// Records what the user has accepted, and describes the effect.
-fn apply_waiver(run: &mut Run, waiver: Waiver, now: Timestamp) -> &'static str {
+/// Records what the user has accepted.
+fn apply_waiver(run: &mut Run, waiver: Waiver, now: Timestamp) {
     match waiver {
-        Waiver::RollbackCheck => {
-            run.rollback_check = RollbackCheck::Waived;
-            "The run continues. A rollback will leave behind any changes that cannot be reverted."
-        }
-        Waiver::Removal => {
-            run.removal = Removal::Confirmed;
-            "The run deletes the objects that its revision drops, wave by wave."
-        }
-        Waiver::MovedTag => {
-            run.moved_tag = None;
-            "The run continues with the builds that its clusters have pulled so far."
-        }
-        Waiver::MissingMetrics => {
-            run.gating.waivers.missing_metrics = true;
-            "The run continues. Its gate passes only if the revision adds request metrics."
-        }
-        Waiver::FailingBaseline => {
-            run.gating.waivers.failing_baseline = Some(now);
-            "The run updates clusters that are already failing. They must meet the minimum with the revision."
-        }
-        Waiver::PodCanary => {
-            run.gating.waivers.pod_canary = true;
-            "The run continues. It updates all pods of the clusters that cannot have a pod canary."
-        }
-        Waiver::CanaryTraffic => {
-            run.gating.waivers.canary_traffic = UpdatedBefore(Some(now));
-            "The current canary pods need no traffic. Their clusters are measured again after the next step."
-        }
-        Waiver::Traffic => {
-            run.gating.waivers.traffic = UpdatedBefore(Some(now));
-            "The clusters that are updated so far may have less traffic. Errors still fail the run."
-        }
-        Waiver::Duration => {
-            run.gating.waivers.duration = UpdatedBefore(Some(now));
-            "The clusters that are updated so far may be slower. Errors still fail the run."
-        }
-        Waiver::EarlierStages => {
-            run.gating.waivers.earlier_stages = true;
-            "The run continues, and ignores failures that only earlier stages show."
-        }
+        Waiver::RollbackCheck => run.rollback_check = RollbackCheck::Waived,
+        Waiver::Removal => run.removal = Removal::Confirmed,
+        Waiver::MovedTag => run.moved_tag = None,
+        Waiver::MissingMetrics => run.gating.waivers.missing_metrics = true,
+        Waiver::FailingBaseline => run.gating.waivers.failing_baseline = Some(now),
+        Waiver::PodCanary => run.gating.waivers.pod_canary = true,
+        Waiver::CanaryTraffic => run.gating.waivers.canary_traffic = UpdatedBefore(Some(now)),
+        Waiver::Traffic => run.gating.waivers.traffic = UpdatedBefore(Some(now)),
+        Waiver::Duration => run.gating.waivers.duration = UpdatedBefore(Some(now)),
+        Waiver::EarlierStages => run.gating.waivers.earlier_stages = true,
     }
 }

@@ -1,4 +1,4 @@
-//! Tries every action after every event: a listed action is applied, and an unlisted one is rejected.
+//! Tries every action after every event: a listed action is described and applied, and an unlisted one is rejected.
 //!
 //! These unlisted actions are not rejected:
 //!
@@ -13,7 +13,7 @@ use crds::ActionKind::{self, Abort, Approve, Expedite, Resume, Retry, Rollback};
 use crds::{ActionOutcome, ActionTarget, RolloutActionSpec, Scopes};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
-use rollout_core::{ActionInfo, decide};
+use rollout_core::{ActionInfo, RunNumber, decide, describe_action};
 
 use super::event::{Event, PayloadKind, Plan, scenario};
 use super::fleet::Fleet;
@@ -68,6 +68,7 @@ fn check_lists(sim: &Simulation) {
         scopes: Scopes::default(),
         user: "alice".to_owned(),
         reason: "testing".to_owned(),
+        effect: String::new(),
     };
     for action in ActionKind::ALL {
         let mut spec = RolloutActionSpec { action, ..latest.clone() };
@@ -104,7 +105,12 @@ fn check_lists(sim: &Simulation) {
 /// Decides on an action without committing the decision, and compares the outcome with the list.
 fn check_action(sim: &Simulation, spec: &RolloutActionSpec, listed: &[ActionKind]) {
     let mut inputs = sim.inputs();
-    inputs.actions.push(ActionInfo { uid: "trial".to_owned(), created_at: sim.now, spec: spec.clone() });
+    let mut trial = spec.clone();
+    if listed.contains(&spec.action) && spec.action != ActionKind::AcceptHub {
+        let effect = describe_action(spec.action, RunNumber::new(spec.run), &spec.revision, &sim.state, &inputs);
+        trial.effect = effect.unwrap_or_else(|| panic!("listed, but not described: {spec:?}")).id;
+    }
+    inputs.actions.push(ActionInfo { uid: "trial".to_owned(), created_at: sim.now, spec: trial });
     let state = decide(&sim.state, &inputs).state;
     let handled = state.header.handled.get("trial");
     let outcome = handled.map_or(ActionOutcome::Pending, |handled| handled.outcome);
