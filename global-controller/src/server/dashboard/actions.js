@@ -99,9 +99,11 @@ export function actionButtons(page, view) {
 
 // Returns the notes on actions that are pending, and on buttons that may be missing.
 export function actionNotes(page) {
-  const pending = page.pendingActions.length === 0 && unanswered.page === page ? [unanswered.text] : page.pendingActions;
+  const pending =
+    page.pendingActions.length === 0 && unanswered.page === page ? [unanswered.text] : page.pendingActions;
   const notes = pending.map((text) => `Not applied yet: ${text}`);
-  if (permissions.error) notes.push(`Unable to load your permissions, so actions are hidden. Retrying: ${permissions.error}`);
+  if (permissions.error)
+    notes.push(`Unable to load your permissions, so actions are hidden. Retrying: ${permissions.error}`);
   return notes.map((text) => element("p", "banner", text));
 }
 

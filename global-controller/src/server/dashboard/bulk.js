@@ -36,7 +36,8 @@ export function drawSelection(names = listed) {
   const boxes = document.querySelectorAll(".select");
   for (const box of boxes) box.checked = box.name ? selected.has(box.name) : selected.size === listed.length;
   byId("selection").hidden = selected.size === 0;
-  for (const button of byId("selection").querySelectorAll("button")) button.hidden = !canInBulk(ACTIONS[button.value].verb);
+  for (const button of byId("selection").querySelectorAll("button"))
+    button.hidden = !canInBulk(ACTIONS[button.value].verb);
   setText(byId("selection-count"), `${selected.size} selected`);
 }
 
@@ -72,8 +73,14 @@ async function sendAll(unsent, pending, reason) {
   };
   await Promise.all([...unsent].map(send));
   const names = pending.toSorted().join(", ");
-  if (errors.length === 0) return { outcome: names ? "Pending" : "Applied", message: `${names}. Any others were applied.` };
-  const lines = [`${errors.length} failed:`, ...errors.sort(), names && `Not applied yet: ${names}`, "Any others were applied."];
+  if (errors.length === 0)
+    return { outcome: names ? "Pending" : "Applied", message: `${names}. Any others were applied.` };
+  const lines = [
+    `${errors.length} failed:`,
+    ...errors.sort(),
+    names && `Not applied yet: ${names}`,
+    "Any others were applied.",
+  ];
   return { outcome: "Failed", message: lines.filter(Boolean).join("\n") };
 }
 

@@ -76,9 +76,7 @@ function stepItem(entry, view, now) {
   const { step, kind, position, bypass } = entry;
   const passed = view.arePassesGood && !bypass ? STATES.updated : { ...STATES.updated, tone: "neutral" };
   const done = bypass === "skipped" ? { tone: "neutral", icon: "–" } : passed;
-  const style = { done, current: VERDICT_STYLES[view.verdict.style], next: { tone: "neutral", icon: "" } }[
-    position
-  ];
+  const style = { done, current: VERDICT_STYLES[view.verdict.style], next: { tone: "neutral", icon: "" } }[position];
   const title = { approval: "Approval", soak: "Soak", update: `${step.weight}% of clusters${podsSuffix(step.pods)}` }[
     kind
   ];

@@ -164,7 +164,8 @@ async function loadHistory(rollout, list, key) {
           .map((image) => image.split("/").at(-1))
           .join(", ") || objectCount(payload);
       const item = runListItem({ ...run, uid: rollout.uid }, summary);
-      if (can("deploy") && run.isRestorable) item.append(button("Restore revision", () => confirmRestore(name, run.revision)));
+      if (can("deploy") && run.isRestorable)
+        item.append(button("Restore revision", () => confirmRestore(name, run.revision)));
       return item;
     });
     const shown = new Set(runs.map(({ run }) => `${rollout.uid}/${run}`));
