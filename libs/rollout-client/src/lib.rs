@@ -17,6 +17,7 @@ mod recent_actions;
 pub mod revision;
 pub mod rollback;
 pub mod run;
+pub mod spec;
 pub mod undo;
 
 pub use hub::{HubClient, UnauthenticatedError, with_timeout, write_unless_conflict};
