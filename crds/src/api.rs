@@ -6,4 +6,6 @@ pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod images;
 pub(crate) mod plan;
+pub(crate) mod receivers;
 pub(crate) mod runs;
+pub(crate) mod strategy;

@@ -31,10 +31,12 @@ pub use api::plan::{
     PlanRequest, PlanResponse, PlannedContent, PlannedDeletions, PlannedGate, PlannedMeasurement, PlannedMetric,
     PlannedObject, PlannedStep, PlannedVariables, RequestMetrics, RetainedObject,
 };
+pub use api::receivers::{HoldCoverage, TestDelivery};
 pub use api::runs::{
     CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, MetricUnit, RecordedEvent,
     RunDetails, RunList, RunRecord,
 };
+pub use api::strategy::{StrategyChange, StrategyPreview, StrategyPreviewRequest};
 pub use common::api_level::{AGENT_API_LEVEL, FIRST_API_LEVEL, HANDOVER_API_LEVEL, OUTCOMES_API_LEVEL};
 pub use common::copy_on_write::CopyOnWrite;
 pub use common::hash::{short_sha256, trace_id};

@@ -50,6 +50,8 @@ pub(crate) struct Context {
     pub payloads: Arc<PayloadCache>,
     /// Pulls artifacts from registries.
     pub artifacts: Arc<ArtifactPuller>,
+    /// Reads the credentials of external servers.
+    pub secrets: Secrets,
 }
 
 impl Context {
@@ -69,7 +71,8 @@ impl Context {
         Self {
             web_sources: Arc::new(WebSources::new(Arc::clone(&caches.settings), secrets.clone())),
             alertmanagers: Arc::new(Alertmanagers::new(Arc::clone(&caches.settings), secrets.clone())),
-            artifacts: Arc::new(ArtifactPuller::new(Arc::clone(&caches.settings), secrets)),
+            artifacts: Arc::new(ArtifactPuller::new(Arc::clone(&caches.settings), secrets.clone())),
+            secrets,
             caches,
             sources: Arc::new(sources),
             member_queries: Arc::new(MemberQueries::new(format!("{id}-{}", clock::now().as_millis()))),

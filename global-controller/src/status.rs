@@ -10,6 +10,7 @@ pub(crate) mod notifications;
 mod pacing;
 mod rollouts;
 mod slots;
+pub(crate) mod test_message;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,7 +12,7 @@ use e2e::harness::{TestDir, wait_for};
 use e2e::progress::Progress;
 use global_controller::status::alerts::{AlertBatch, AlertMetrics, Receiver};
 use global_controller::{Credentials, Headers, ReceiverConfig, Server, ServerTls};
-use rollout_core::{Alert, AlertKind, TimeDelta, Timestamp};
+use rollout_core::{Alert, AlertKind, Severity, TimeDelta, Timestamp};
 use server_client::Secrets;
 use tokio::sync::watch;
 
@@ -47,6 +47,7 @@ fn alert(rollout: &str, since: Timestamp, until: Option<Timestamp>) -> Alert {
     let labels = [("alertname", "RolloutHeld"), ("rollout", rollout), ("severity", "warning")];
     Alert {
         kind: AlertKind::Held,
+        severity: Severity::Warning,
         labels: labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
         summary: format!("Rollout {rollout} is on hold"),
         description: "details".to_owned(),

@@ -108,6 +108,29 @@ pub(crate) async fn get_sources(controller_url: &str) -> Result<Vec<crds::Source
     send(controller_url, http::Request::get("/api/v1/sources").body(Vec::new())?, PLAN_TIMEOUT).await
 }
 
+/// Fetches who is told when a rollout goes on hold.
+pub(crate) async fn get_hold_coverage(controller_url: &str) -> Result<crds::HoldCoverage> {
+    send(controller_url, http::Request::get("/api/v1/receivers").body(Vec::new())?, TIMEOUT).await
+}
+
+/// Has the controller send a test to all receivers, or to those that get the holds of one rollout.
+pub(crate) async fn test_receivers(controller_url: &str, rollout: Option<&str>) -> Result<Vec<crds::TestDelivery>> {
+    let prefix = rollout.map(|name| format!("rollouts/{name}/")).unwrap_or_default();
+    let request =
+        Request::new(format!("/api/v1/{prefix}receivers/test")).create(&PostParams::default(), b"{}".to_vec())?;
+    send(controller_url, request, PLAN_TIMEOUT).await
+}
+
+/// Requests the effect of a strategy on the rollouts that reference it.
+pub(crate) async fn preview_strategy(
+    controller_url: &str,
+    request: &crds::StrategyPreviewRequest,
+) -> Result<crds::StrategyPreview> {
+    let body = serde_json::to_vec(request).context("failed to serialize the strategy")?;
+    let request = Request::new("/api/v1/plan/strategy").create(&PostParams::default(), body)?;
+    send(controller_url, request, PLAN_TIMEOUT).await
+}
+
 /// Requests the plan of a rollout.
 pub(crate) async fn request_plan(controller_url: &str, request: &PlanRequest) -> Result<PlanResponse> {
     let body = serde_json::to_vec(request).context("failed to serialize the rollout")?;

@@ -79,15 +79,25 @@ fn duration_histogram() -> Histogram {
     Histogram::new(exponential_buckets(0.001, 2.0, 16))
 }
 
+/// Creates counters that start at zero, because `increase` misses the first event of a series that starts at 1.
+fn zeros<L: Clone + Eq + std::hash::Hash>(labels: impl IntoIterator<Item = L>) -> Family<L, Counter> {
+    let family = Family::<L, Counter>::default();
+    for labels in labels {
+        drop(family.get_or_create(&labels));
+    }
+    family
+}
+
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("clusterrollout_agent");
         let reconciles =
             Family::<ReconcileLabels, Histogram>::new_with_constructor(duration_histogram as fn() -> Histogram);
-        let applies = Family::default();
-        let reports = Family::default();
-        let accepted = Family::default();
-        let member_queries = Family::default();
+        let outcome = |result| OutcomeLabels { result };
+        let applies = zeros(["applied", "repaired", "reverted", "conflict", "rejected", "failed"].map(outcome));
+        let reports = zeros(["sent", "failed", "rejected", "dropped"].map(outcome));
+        let accepted = zeros(["webhook", "list", "stream"].map(|source| AcceptLabels { source }));
+        let member_queries = zeros(["sent", "failed", "dropped"].map(outcome));
         let stream_connected = Gauge::default();
         let lease_held = Gauge::default();
         let fences_rejected = Counter::default();

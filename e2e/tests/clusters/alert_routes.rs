@@ -41,7 +41,7 @@ impl Routing {
         let assets = Assets::ensure(&[Tool::Alertmanager], &Progress::stderr()).await.unwrap();
         let setup = AlertmanagerSetup { name: "alertmanager", dir: dir.path(), logs: dir.path() };
         let alertmanager = Alertmanager::prepare(&assets, &setup).unwrap();
-        let receivers = ["pager", "dead-mans-switch", "database", "audit", "on-call", "release-chat"]
+        let receivers = ["pager", "dead-mans-switch", "database", "audit", "on-call", "shop-on-call", "release-chat"]
             .map(|name| json!({"name": name, "webhook_configs": [{"url": url}]}));
         config["receivers"] = receivers.into_iter().chain([json!({"name": "null"})]).collect();
         alertmanager.set_config(&config).unwrap();
@@ -92,13 +92,22 @@ async fn assert_guide_only_adds(routes: Value, expected: &[&str]) {
     before.assert_delivers(&alerts, expected).await;
     before.alertmanager.part().stop().await;
 
-    for (name, severity) in
-        [("GateFailed", "critical"), ("RollingBack", "warning"), ("ApprovalWaiting", "info"), ("Held", "warning")]
-    {
-        let name = format!("Rollout{name}");
-        alerts.push(json!({"alertname": name, "severity": severity, "hub": "eu", "rollout": "checkout", "run": "1"}));
+    for (name, severity, stage, namespace) in [
+        ("GateFailed", "critical", "prod", "pay"),
+        ("RollingBack", "warning", "prod", "pay"),
+        ("ApprovalWaiting", "info", "prod", "pay"),
+        ("Held", "critical", "staging", "shop"),
+        ("RollbackIncomplete", "critical", "prod", "shop"),
+    ] {
+        alerts.push(json!({"alertname": format!("Rollout{name}"), "severity": severity, "hub": "eu", "stage": stage,
+                           "namespace": namespace, "rollout": namespace, "uid": namespace, "run": "1"}));
     }
-    let added = ["on-call RolloutGateFailed", "release-chat RolloutApprovalWaiting", "release-chat RolloutHeld"];
+    let added = [
+        "on-call RolloutGateFailed",
+        "shop-on-call RolloutRollbackIncomplete",
+        "release-chat RolloutApprovalWaiting",
+        "release-chat RolloutHeld",
+    ];
     let after = Routing::start(follow_guide(&existing)).await;
     after.assert_delivers(&alerts, &[expected, &added].concat()).await;
     after.alertmanager.part().stop().await;

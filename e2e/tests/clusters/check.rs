@@ -30,7 +30,12 @@ async fn configure_sources(playground: &Playground, sources: Value) {
 fn healthy_installation_passes_and_missing_permissions_do_not() {
     shared::TWO_WITH_PROMETHEUS.run(async |playground| {
         let plugin = playground.plugin();
-        let expected = ["has series for 2 of 2", "agent certificates: current on 2 of 2", "0 with warnings"];
+        let expected = [
+            "has series for 2 of 2",
+            "agent certificates: current on 2 of 2",
+            "a hold would reach nobody",
+            "1 with warnings",
+        ];
         wait_for_report(&plugin, &[], 0, &expected).await;
 
         let denied = plugin.run(&["check", "--as=nobody", "-o=json"]).await.unwrap();

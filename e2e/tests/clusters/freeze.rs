@@ -171,6 +171,24 @@ fn rule_77_tenant_can_neither_change_a_freeze_nor_get_past_it() {
         let created = run(&hub, TENANT, "create --validate=false -f -", &manifest).await;
         assert!(created.success, "{created:?}");
         assert_eq!(wait_for_reason(playground, "during-freeze", "Frozen").await.counts.assigned, 0);
+        follow_the_way_through(playground, freeze).await;
         delete_roles_and_policies(playground).await;
     });
+}
+
+/// Runs the command that the frozen rollout suggests, as the tenant and as the commander.
+async fn follow_the_way_through(playground: &Playground, freeze: &str) {
+    let steps = wait_for_reason(playground, "during-freeze", "Frozen").await.waiting_on.unwrap().next_steps;
+    let suggested = steps.iter().filter_map(|step| step.command.as_ref()).find(|command| command.contains(freeze));
+    let command = suggested.unwrap().strip_prefix("kubectl clusterrollout ").unwrap();
+    assert_fails(&run(&playground.plugin(), TENANT, command, "").await, &["forbidden"]);
+    let replaced = run(&playground.plugin(), COMMANDER, command, "").await;
+    assert_contains_all(&replaced.stdout, &[&format!("{freeze} deleted"), "INC-7", "allowed"]);
+    let status = wait_for_status(playground, "during-freeze", "to wait for the new freeze", |status| {
+        let steps = status.waiting_on.iter().flat_map(|waiting| &waiting.next_steps);
+        let commands: Vec<_> = steps.filter_map(|step| step.command.as_ref()).collect();
+        matches!(commands[..], [command] if command.contains("expedite during-freeze"))
+    })
+    .await;
+    assert_eq!(status.counts.assigned, 0, "a run that is not expedited stays frozen");
 }

@@ -140,7 +140,7 @@ async fn check_dashboard_queries(assets: &Assets, playground: &Playground, rende
     })
     .await;
     eventually("the durations of both runs", || async {
-        let found = prometheus.query("clusterrollout_run_duration_seconds_count").await?;
+        let found = prometheus.query("clusterrollout_run_duration_seconds_count > 0").await?;
         let ended: BTreeSet<&str> = found.iter().map(|series| series.labels["outcome"].as_str()).collect();
         Ok(if ended == ["RolledBack", "Succeeded"].into() { Ok(()) } else { Err(format!("{ended:?}")) })
     })

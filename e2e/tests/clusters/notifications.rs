@@ -123,13 +123,30 @@ async fn wait_until_delivered(playground: &Playground, receiver: &str) {
     .await;
 }
 
+fn labeled_rollout(second_member: &str) -> String {
+    let manifest = rollout(NAME, &format!("targetClusters: [{STAGING}, {second_member}]"), V2, STRATEGY);
+    let mut object: Value = crds::yaml::from_str(&manifest).unwrap();
+    object["metadata"]["labels"] = json!({"team": "checkout"});
+    object["metadata"]["annotations"] =
+        json!({crds::COMMIT_ANNOTATION: "1322830", crds::SOURCE_ANNOTATION: "https://github.com/acme/shop"});
+    object.to_string()
+}
+
+async fn send_test(playground: &Playground, receivers: &Receivers) {
+    let url = controllers::dashboard_url(playground);
+    let report = playground.plugin().ok(&["check", "--notify", NAME, "--controller", &url]).await.unwrap();
+    assert_contains_all(&report, &["receiver shop-chat accepted the test", "receiver audit accepted the test"]);
+    assert_eq!(receivers.bodies("audit").last().unwrap()["type"], "rollout.test");
+    assert_eq!(receivers.bodies("payments"), [Value::Null; 0]);
+}
+
 #[test]
 fn rule_71_receivers_get_their_events_in_order_across_a_leader_crash() {
     shared::FAKES.run(async |playground| {
         let receivers = configure(playground).await;
-        apply(playground, &rollout(NAME, &format!("targetClusters: [{STAGING}, absent]"), V2, STRATEGY)).await;
+        apply(playground, &labeled_rollout("absent")).await;
         receivers.wait_for("hanging", "TargetMissing").await;
-        apply(playground, &rollout(NAME, &format!("targetClusters: [{STAGING}, {PROD}]"), V2, STRATEGY)).await;
+        apply(playground, &labeled_rollout(PROD)).await;
         wait_for_approval(playground, NAME, "prod", 0).await;
         receivers.wait_for("audit", "ApprovalNeeded").await;
         assert_eq!(receivers.wait_for("hanging", "TargetMissing").await.len(), 1, "later notifications wait");
@@ -151,16 +168,22 @@ fn rule_71_receivers_get_their_events_in_order_across_a_leader_crash() {
         let field = |name: &str| audit.iter().map(|body| body["data"][name].as_str().unwrap()).collect::<Vec<_>>();
         assert_eq!(
             field("event").join(" "),
-            "OnHold Started StageCompleted ApprovalNeeded StageCompleted Succeeded RolledBack"
+            "OnHold HoldEnded Started StageCompleted ApprovalNeeded StageCompleted Succeeded RolledBack"
         );
         assert_eq!(BTreeSet::from_iter(field("id")).len(), audit.len());
         assert_eq!(receivers.wait_for("hanging", "rollout.rolled_back").await, audit);
         let slack = receivers.wait_for("slack", "was rolled back").await;
-        assert_eq!(slack.len(), 4, "{slack:#?}");
-        assert_contains_all(&slack[3].to_string(), &["&lt;!channel&gt;", field("url")[6]]);
+        assert_eq!(slack.len(), 5, "{slack:#?}");
+        assert_contains_all(
+            &slack[4].to_string(),
+            &["&lt;!channel&gt;", field("url")[7], "stage prod, namespace shop, team=checkout"],
+        );
         wait_until_delivered(playground, "hanging").await;
         assert_eq!(receivers.bodies("payments"), [Value::Null; 0]);
-        open_links(field("url")[3], field("url")[6]).await;
+        assert_eq!(BTreeSet::from_iter(field("commitUrl")), ["https://github.com/acme/shop/commit/1322830"].into());
+        assert!(audit.iter().all(|body| body["data"]["labels"] == json!({"team": "checkout"})), "{audit:#?}");
+        send_test(playground, &receivers).await;
+        open_links(field("url")[4], field("url")[7]).await;
     });
 }
 

@@ -69,6 +69,7 @@ fn rule_72_75_tenant_reaches_production_only_through_the_required_strategy() {
         wait_for_status(playground, NAME, "to start with the strategy", |status| status.run == 3).await;
         assert_wait_exits(playground, &[NAME, "--stage", "staging"], 0).await;
         wait_for_approval(playground, NAME, "prod", 0).await;
+        preview_the_strategy_alone(playground, strategy).await;
         tenant_cannot_remove_the_approval(playground, rollout, &inline).await;
         deploy(playground, &format!("{rollout}  revisionHistoryLimit: 5\n")).await;
 
@@ -95,6 +96,23 @@ async fn schema_requires_one_strategy(playground: &Playground, rollout: &str) {
         object("RolloutStrategy", "empty", "{}"),
     ] {
         assert_fails(&playground.kubectl().apply(&manifest).await.unwrap(), &["exactly one of"]);
+    }
+}
+
+async fn preview_the_strategy_alone(playground: &Playground, strategy: &str) {
+    let (file, url) = (playground.dir().join("strategy.yaml"), controllers::dashboard_url(playground));
+    let longer = strategy.replace("soak: 1s", "soak: 7m");
+    for (command, text, code, expected) in [
+        ("plan", strategy, 0, &["standard: unchanged, used by 1 rollout", NAME][..]),
+        ("diff", strategy, 0, &["RolloutStrategy standard: no changes"]),
+        ("diff", &longer, 1, &["RolloutStrategy standard (changed)", NAME, "soak 7m", "The run in progress keeps"]),
+        ("plan", &strategy.replace("env: staging", "env: absent"), 1, &["would hold: StageEmpty"]),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        let arguments = [command, "-f", file.to_str().unwrap(), "--controller", &url];
+        let output = playground.plugin().run(&arguments).await.unwrap();
+        assert_eq!(output.code, Some(code), "{output:?}");
+        assert_contains_all(&output.stdout, expected);
     }
 }
 

@@ -4,6 +4,7 @@ mod gate_queries;
 mod pod_canary;
 mod policies;
 mod preflight;
+pub(crate) mod strategy;
 pub(crate) mod transitions;
 mod variables;
 

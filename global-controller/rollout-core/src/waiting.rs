@@ -24,7 +24,7 @@ use crate::common::{
 };
 use crate::model::{Inputs, Problem, RolledBackImage, RolloutState, Run, TemplateProblem};
 use crate::planning::dependencies::DependencyWait;
-use crate::planning::policy::{Opening, PolicyBlock};
+use crate::planning::policy::{HotfixPath, Opening, PolicyBlock};
 use crate::progress::pod_canary::first_pod_canary;
 use crate::progress::reports::MemberProblem;
 pub(crate) use impact::{Impact, UserImpact};
@@ -344,6 +344,8 @@ pub enum WaitingOn {
         description: String,
         /// When the windows of all policies of these members are open.
         opening: Opening,
+        /// What it takes to get an urgent fix past the windows. `None` in a catch-up, which cannot be expedited.
+        hotfix: Option<HotfixPath>,
     },
     /// Some agents are too old for the payload.
     AgentTooOld {

@@ -169,6 +169,7 @@ fn alert(object: &ObjectLabels, incident: &Incident) -> Alert {
         [("alertname", ALERT_NAME), ("severity", Severity::Warning.as_str()), ("kind", kind.as_str()), ("name", name)];
     Alert {
         kind: AlertKind::Held,
+        severity: Severity::Warning,
         labels: labels.map(|(label, value)| (label.to_owned(), value.to_owned())).into(),
         summary: format!("The controller cannot process {kind} {name}"),
         description: incident.message.clone(),

@@ -121,6 +121,7 @@ impl Caches {
                 restored: restored
                     .map(|restored| HubRestore { since: restored.since, evidence: restored.evidence.clone() }),
                 scopes,
+                labels: object.map(HubRollout::owner_labels).unwrap_or_default(),
                 member: hub_member,
                 dependencies,
                 policies: rollout_core::relevant_policies(&policies, &state, &desired).effective_at(clock::now()),

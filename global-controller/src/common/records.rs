@@ -509,6 +509,9 @@ pub(crate) struct OutboxRecord {
     pub tenant: String,
     /// The time of the decision.
     pub at: Timestamp,
+    /// The labels of the rollout at that time.
+    #[serde(default, skip_serializing_if = "rollout_core::OwnerLabels::is_empty")]
+    pub labels: rollout_core::OwnerLabels,
     /// Delivered entries stay, because an entry's position is part of its ID.
     pub entries: Vec<OutboxEntry>,
 }

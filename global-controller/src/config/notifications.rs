@@ -50,11 +50,24 @@ pub enum NotificationFormat {
 
 impl NotificationReceiver {
     /// Returns whether the notification passes the receiver's filters.
-    pub fn accepts(&self, RolloutNotification { event, namespaces, .. }: &RolloutNotification) -> bool {
-        // A subscriber to rollbacks must not miss the rollback that failed.
-        let implied_by = if *event == NotificationEvent::Failed { NotificationEvent::RolledBack } else { *event };
-        self.events.as_ref().is_none_or(|events| events.contains(event) || events.contains(&implied_by))
-            && self.namespaces.as_ref().is_none_or(|allowed| !namespaces.is_empty() && namespaces.is_subset(allowed))
+    pub fn accepts(&self, notification: &RolloutNotification) -> bool {
+        self.subscribes_to(notification.event) && self.covers(&notification.namespaces)
+    }
+
+    /// Returns whether the receiver gets this event.
+    pub fn subscribes_to(&self, event: NotificationEvent) -> bool {
+        // A subscriber to rollbacks must not miss the rollback that failed, nor a subscriber to holds their end.
+        let implied_by = match event {
+            NotificationEvent::Failed => NotificationEvent::RolledBack,
+            NotificationEvent::HoldEnded => NotificationEvent::OnHold,
+            other => other,
+        };
+        self.events.as_ref().is_none_or(|events| events.contains(&event) || events.contains(&implied_by))
+    }
+
+    /// Returns whether the receiver gets events about a payload in these namespaces.
+    pub fn covers(&self, namespaces: &BTreeSet<String>) -> bool {
+        self.namespaces.as_ref().is_none_or(|allowed| !namespaces.is_empty() && namespaces.is_subset(allowed))
     }
 }
 

@@ -12,6 +12,7 @@ mod health;
 mod history;
 mod pages;
 mod plan;
+mod receivers;
 mod runs;
 mod user_limits;
 
@@ -113,9 +114,11 @@ pub(crate) fn router(
         .merge(dashboard::router())
         .with_state(state)
         .route("/api/v1/plan", plan_route)
+        .route("/api/v1/plan/strategy", plan::strategy_route(context))
         .route("/api/v1/rollouts/{name}/runs/{run}/diff", plan::diff_route(context))
         .merge(charts::routes(context))
         .merge(health::routes(context, identity))
+        .merge(receivers::routes(context))
         .merge(rollout_client::dashboard_api::routes())
         .merge(authenticator.routes())
         .layer(middleware::from_fn_with_state(Arc::clone(&user_limits), limit_fetches))

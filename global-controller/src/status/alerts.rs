@@ -12,6 +12,7 @@ mod active;
 mod endpoint;
 mod outbox;
 mod receiver;
+mod test_alert;
 mod wire;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use crate::common::metrics::AlertMetrics;
 pub use receiver::Receiver;
+pub(crate) use test_alert::send_test_alert;
 
 use crate::cache::bus::{DirtySet, Notification};
 use crate::cache::{Caches, mirror};
@@ -147,6 +149,7 @@ impl Notifier {
             if self.receivers.iter().any(|(running, _)| running == receiver) {
                 continue;
             }
+            alert_metrics.add_alertmanager(&receiver.server.address);
             let secrets = self.secrets.clone();
             let batches = self.batch.subscribe();
             let task = tasks.spawn(Receiver::new(receiver, secrets, alert_metrics.clone()).run(batches));

@@ -31,6 +31,7 @@ use crate::common::clock;
 use crate::common::metrics::Metrics;
 use crate::common::metrics::notifications::DropReason;
 use crate::config::NotificationReceiver;
+use crate::status::test_message::TestMessage;
 use outbox::{Delivery, DeliveryId};
 use schedule::Schedule;
 use sender::{SendError, Sender};
@@ -176,6 +177,16 @@ impl Dispatcher {
         tracing::warn!(receiver = id.receiver, key = id.key, ?reason, "dropping a notification");
         self.metrics.notifications.record_drops(&id.receiver, reason, 1);
     }
+}
+
+/// Sends a test in one attempt, past the outbox. The error is the reason why it was not accepted.
+pub(crate) async fn send_test_notification(
+    test: &TestMessage,
+    receiver: &NotificationReceiver,
+    secrets: Secrets,
+) -> Result<(), String> {
+    let message = wire::render_test(test, receiver);
+    Sender::new(receiver.clone(), secrets).send(message).await.map_err(|error| error.to_string())
 }
 
 /// Drives all requests until at least one has ended. Canceling the call loses no result.

@@ -53,6 +53,7 @@ pub(super) async fn publish(
     after.conditions = build_conditions(&before.conditions, &summary.conditions, after.observed_generation);
     let record_metrics = || {
         metrics.record_status(&object.name_any(), &before, &after, clock::now());
+        metrics.record_owner(&object.name_any(), &object.scopes().namespaces, &object.owner_labels());
     };
     if after == before {
         record_metrics();

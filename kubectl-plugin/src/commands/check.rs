@@ -1,6 +1,7 @@
 //! `check`: verifies an installation. This file gathers the evidence, and `findings` judges it.
 
 mod findings;
+mod receivers;
 
 use std::process::ExitCode;
 
@@ -15,7 +16,7 @@ use rollout_client::{HubClient, with_timeout};
 
 use self::findings::{Finding, Verdict};
 use super::plan::plan_on_leader;
-use crate::arguments::{Connection, ControllerOptions, Format};
+use crate::arguments::{Connection, ControllerOptions, Format, parse_rollout_name};
 use crate::discovery::controller_namespace;
 use crate::hub::{INSTALL_FIX, has_rollouts, served_resources};
 use crate::port_forward::{ControllerAddress, connect_to_controller};
@@ -29,13 +30,18 @@ const ACCESS_FIX: &str = "Fix the error, or run the check as a hub administrator
 
 /// Check the installation, the member clusters and the metric sources
 ///
-/// Checks versions, CRDs, the controller and its store, certificates, whether the members are reachable, and whether each
-/// Prometheus source has series for them. For the first 20 rollouts, shows what plan finds about each workload's
-/// request metrics. Changes nothing.
+/// Checks versions, CRDs, the controller and its store, certificates, whether the members are reachable, whether each
+/// Prometheus source has series for them, and whether a hold would reach anyone. For the first 20 rollouts, shows what
+/// plan finds about each workload's request metrics. Changes nothing.
 ///
 /// Exits with 1 if a check failed or could not be performed. Warnings do not change the exit code.
 #[derive(Debug, Args)]
 pub(crate) struct CheckArguments {
+    /// Only check that a test reaches every notification receiver and Alertmanager. With the name of a rollout, the test has
+    /// its labels, and goes where its holds go
+    #[arg(long, value_name = "ROLLOUT", value_parser = parse_rollout_name)]
+    #[expect(clippy::option_option, reason = "clap's form of a flag with an optional value")]
+    pub notify: Option<Option<String>>,
     #[command(flatten)]
     pub controller: ControllerOptions,
     #[arg(short, long, value_enum, default_value_t)]
@@ -44,17 +50,10 @@ pub(crate) struct CheckArguments {
 
 /// Runs all checks. Exits with 1 if one failed or could not be performed.
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &CheckArguments) -> Result<ExitCode> {
-    let mut findings = Vec::new();
-    match with_timeout(hub.client().apiserver_version()).await {
-        Ok(version) => {
-            findings.push(findings::judge_kubernetes(&version.git_version));
-            findings.push(check_crds(hub).await);
-            findings.extend(check_installation(hub, connection, &arguments.controller).await);
-        }
-        Err(error) => findings.push(
-            Verdict::Failed.of("kubernetes", format!("{error:#}")).with_fix("Check the kubeconfig and its context."),
-        ),
-    }
+    let findings = match &arguments.notify {
+        Some(rollout) => send_tests(connection, &arguments.controller, rollout.as_deref()).await,
+        None => check_hub(hub, connection, &arguments.controller).await,
+    };
     if arguments.output == Format::Table {
         print!("{}", findings::format_findings(&findings));
     } else {
@@ -62,6 +61,30 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Ch
     }
     let is_healthy = findings.iter().all(|finding| matches!(finding.verdict, Verdict::Passed | Verdict::Warning));
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn send_tests(connection: &Connection, options: &ControllerOptions, rollout: Option<&str>) -> Vec<Finding> {
+    let sent = async {
+        let address = connect_to_controller(connection, options).await?;
+        controller::test_receivers(&address.url, rollout).await
+    };
+    match sent.await {
+        Ok(deliveries) => receivers::judge_deliveries(&deliveries, rollout),
+        Err(error) => vec![not_checked("notifications", &error)],
+    }
+}
+
+async fn check_hub(hub: &HubClient, connection: &Connection, options: &ControllerOptions) -> Vec<Finding> {
+    let version = match with_timeout(hub.client().apiserver_version()).await {
+        Ok(version) => version,
+        Err(error) => {
+            let finding = Verdict::Failed.of("kubernetes", format!("{error:#}"));
+            return vec![finding.with_fix("Check the kubeconfig and its context.")];
+        }
+    };
+    let mut findings = vec![findings::judge_kubernetes(&version.git_version), check_crds(hub).await];
+    findings.extend(check_installation(hub, connection, options).await);
+    findings
 }
 
 async fn check_installation(hub: &HubClient, connection: &Connection, options: &ControllerOptions) -> Vec<Finding> {
@@ -107,6 +130,10 @@ async fn check_installation(hub: &HubClient, connection: &Connection, options: &
             Ok(sources) => findings.extend(findings::judge_sources(&sources, health.measured_from)),
             Err(error) => findings.push(not_checked("sources", &error)),
         }
+        findings.push(match controller::get_hold_coverage(&address.url).await {
+            Ok(coverage) => receivers::judge_coverage(&coverage),
+            Err(error) => Verdict::Warning.of("notifications", format!("not checked: {error:#}")).with_fix(ACCESS_FIX),
+        });
         match check_workloads(hub, connection, options, address).await {
             Ok(workloads) => findings.extend(workloads),
             Err(error) => {

@@ -8,28 +8,32 @@ use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args, ValueEnum};
 use crds::config_changes::ConfigChanges;
 use crds::{
-    ClusterScopeRollout, ClusterScopeRolloutSpec, Manifest, ObjectChange, ObjectDiff, ObjectRef, Phase, Variant,
-    Workload,
+    ClusterScopeRollout, ClusterScopeRolloutSpec, Manifest, ObjectChange, ObjectDiff, ObjectRef, Phase,
+    RolloutStrategy, Variant, Workload,
 };
-use kube::ResourceExt as _;
+use kube::{Api, ResourceExt as _};
 use rollout_client::diff::{FieldDiff, compare_manifests};
 use rollout_client::revision::{format_revision, spec_revision};
 use rollout_client::{HubClient, with_timeout};
 use serde_json::{Value, json};
 
-use crate::arguments::{Connection, Files};
-use crate::commands::plan::files::{AppliedObjects, read_files};
+use crate::arguments::{Connection, ControllerOptions, Files};
+use crate::commands::plan::files::{AppliedObjects, read_previewed_files};
+use crate::commands::plan::strategy::{format_preview, request_preview};
 use crate::output::{format_health, format_object_diff, print_sanitized};
+use crate::port_forward::connect_to_controller;
 use crate::registry::pull_manifests;
 
 /// The annotations that kubectl and the hub maintain.
 const IGNORED_ANNOTATIONS: [&str; 3] =
     ["kubectl.kubernetes.io/last-applied-configuration", crds::AUTHOR_ANNOTATION, crds::AUTHOR_GENERATION_ANNOTATION];
 
-/// Show what applying a file would change in a rollout and its payload
+/// Show what applying a file would change in a rollout and its payload, or in a strategy
 ///
 /// Compares with the rollout on the hub, and needs no port-forward. Pulls artifacts with the credentials in your Docker
 /// configuration. To compare with what each cluster runs, use plan --diff.
+///
+/// For a changed strategy, also asks the controller what changes for each rollout that uses it.
 ///
 /// Exits with 0 if there are no differences, 1 if there are, and 2 on an error, as kubectl diff does.
 #[derive(Debug, Args)]
@@ -52,6 +56,8 @@ pub(crate) struct DiffArguments {
     /// PEM file with additional CA certificates for the registry
     #[arg(long, value_name = "FILE", conflicts_with = "plain_http")]
     pub ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub controller: ControllerOptions,
 }
 
 /// The value of `--dry-run`.
@@ -64,7 +70,7 @@ pub(crate) enum DryRun {
     Client,
 }
 
-/// Prints the differences of each rollout. Exits with 1 if there are any.
+/// Prints the differences of each rollout and strategy. Exits with 1 if there are any.
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &DiffArguments) -> Result<ExitCode> {
     let DiffArguments { files, dry_run, .. } = arguments;
     let is_validated = *dry_run == DryRun::Server;
@@ -72,20 +78,63 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Di
         is_validated || (!files.server_side && files.field_manager.is_none()),
         "--server-side and --field-manager require --dry-run=server"
     );
-    let AppliedObjects { rollouts, policies, members, templates, strategies, mut errors, .. } =
-        read_files(connection, files, |_| is_validated).await?;
+    let applied = read_previewed_files(connection, files, |_| is_validated).await?;
+    let mut errors = applied.errors.clone();
     let mut differs = false;
-    for rollout in &rollouts {
+    for rollout in &applied.rollouts {
         match print_diff(hub, rollout, arguments).await {
             Ok(has_changes) => differs |= has_changes,
             Err(error) => errors.push(format!("{} was not fully compared: {error:#}", rollout.name_any())),
         }
     }
-    if policies.len() + members.len() + templates.len() + strategies.len() > 0 {
-        println!("Note: only rollouts were compared. For the other objects in the input, use kubectl diff.");
+    for strategy in &applied.strategies {
+        match print_strategy_diff(hub, strategy).await {
+            Ok(false) => {}
+            Ok(true) => {
+                differs = true;
+                print_strategy_users(connection, &arguments.controller, strategy, &applied).await;
+            }
+            Err(error) => errors.push(format!("RolloutStrategy {} was not compared: {error:#}", strategy.name_any())),
+        }
+    }
+    if applied.policies.len() + applied.members.len() + applied.templates.len() > 0 {
+        println!(
+            "Note: only rollouts and strategies were compared. For the other objects in the input, use kubectl diff."
+        );
     }
     ensure!(errors.is_empty(), errors.join("\n"));
     Ok(ExitCode::from(u8::from(differs)))
+}
+
+/// Prints the differences in the spec of a strategy, and returns whether there are any.
+async fn print_strategy_diff(hub: &HubClient, new: &RolloutStrategy) -> Result<bool> {
+    let name = new.name_any();
+    let old = with_timeout(Api::<RolloutStrategy>::all(hub.client()).get_opt(&name)).await?;
+    let mut fields = FieldDiff::default();
+    fields.compare("spec", &json!(old.as_ref().map(|old| &old.spec)), &json!(new.spec));
+    let change = if old.is_some() { ObjectChange::Changed } else { ObjectChange::Added };
+    let diff = fields.into_object_diff(format!("RolloutStrategy {name}"), change);
+    let text = diff.as_ref().map_or_else(|| format!("RolloutStrategy {name}: no changes\n"), format_object_diff);
+    print_sanitized(&format!("{}\n", text.trim_start()));
+    Ok(diff.is_some())
+}
+
+/// Prints what a changed strategy means for the rollouts that use it. The rest of a diff needs no controller, so a failure
+/// is only a warning.
+async fn print_strategy_users(
+    connection: &Connection,
+    options: &ControllerOptions,
+    strategy: &RolloutStrategy,
+    applied: &AppliedObjects,
+) {
+    let preview = async {
+        let address = connect_to_controller(connection, options).await?;
+        request_preview(&address.url, strategy, applied).await
+    };
+    print_sanitized(&match preview.await {
+        Ok(preview) => format!("{}\n", format_preview(&preview, applied)),
+        Err(error) => format!("Warning: the rollouts that use this strategy are not listed: {error:#}\n\n"),
+    });
 }
 
 /// Prints the differences of one rollout, and returns whether there are any.

@@ -69,8 +69,11 @@ pub(crate) struct FreezeArguments {
   kubectl clusterrollout unfreeze freeze-x7k2p
 
   # End the freezes that were created with this selector
-  kubectl clusterrollout unfreeze -l env=prod")]
-#[group(required = true, multiple = false)]
+  kubectl clusterrollout unfreeze -l env=prod
+
+  # Let a hotfix pass a freeze, and keep all other runs frozen
+  kubectl clusterrollout unfreeze freeze-x7k2p --expedited-only")]
+#[command(group(ArgGroup::new("target").required(true).args(["names", "selector", "all"])))]
 pub(crate) struct UnfreezeArguments {
     /// Names of the freezes
     pub names: Vec<String>,
@@ -80,6 +83,9 @@ pub(crate) struct UnfreezeArguments {
     /// End all freezes
     #[arg(long)]
     pub all: bool,
+    /// End the freezes only for expedited runs. Replaces each with a freeze that allows them, and is otherwise the same
+    #[arg(long)]
+    pub expedited_only: bool,
 }
 
 fn parse_end(text: &str) -> Result<jiff::Timestamp, &'static str> {
@@ -127,12 +133,6 @@ pub(crate) async fn freeze(hub: &HubClient, arguments: &FreezeArguments) -> Resu
 }
 
 fn build_freeze(arguments: &FreezeArguments, author: &str, end: Option<Timestamp>) -> RolloutPolicy {
-    let metadata = ObjectMeta {
-        generate_name: Some("freeze-".to_owned()),
-        labels: Some([(FREEZE_LABEL.to_owned(), "true".to_owned())].into()),
-        annotations: Some([(AUTHOR_ANNOTATION.to_owned(), author.to_owned())].into()),
-        ..ObjectMeta::default()
-    };
     // A window without a start is active on every clock.
     let window = DeploymentWindow {
         kind: WindowKind::Deny,
@@ -147,7 +147,34 @@ fn build_freeze(arguments: &FreezeArguments, author: &str, end: Option<Timestamp
         windows: vec![window],
         ..RolloutPolicySpec::default()
     };
+    sign_freeze(spec, author)
+}
+
+fn sign_freeze(spec: RolloutPolicySpec, author: &str) -> RolloutPolicy {
+    let metadata = ObjectMeta {
+        generate_name: Some("freeze-".to_owned()),
+        labels: Some([(FREEZE_LABEL.to_owned(), "true".to_owned())].into()),
+        annotations: Some([(AUTHOR_ANNOTATION.to_owned(), author.to_owned())].into()),
+        ..ObjectMeta::default()
+    };
     RolloutPolicy { metadata, spec }
+}
+
+/// Creates a copy of a freeze that allows expedited runs. Returns false if the freeze already does. A user who may only
+/// freeze cannot edit one.
+async fn copy_for_hotfixes(hub: &HubClient, freeze: &DynamicObject) -> Result<bool> {
+    let name = freeze.name_any();
+    let spec = read_spec(freeze).with_context(|| format!("{name} cannot be read, so it was left as it is"))?;
+    if spec.allow_expedite {
+        println!("{name} already allows expedited runs");
+        return Ok(false);
+    }
+    let copy = sign_freeze(RolloutPolicySpec { allow_expedite: true, ..spec }, &hub.username().await?);
+    let parameters = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
+    let created = with_timeout(Api::<RolloutPolicy>::all(hub.client()).create(&parameters, &copy)).await;
+    let created = created.with_context(|| format!("failed to replace {name}, so it was left as it is"))?;
+    println!("{} created: it is the same as {name}, but allows expedited runs", created.name_any());
+    Ok(true)
 }
 
 /// Counts the selected clusters: "3 of 40 clusters". Fails if a selector matches none, which is probably a typing error.
@@ -171,7 +198,7 @@ fn describe_clusters(selector: Option<&ClusterSelector>, members: Result<Vec<Obj
 /// Deletes freezes, and lists those that remain.
 pub(crate) async fn unfreeze(
     hub: &HubClient,
-    UnfreezeArguments { names, selector, all }: &UnfreezeArguments,
+    UnfreezeArguments { names, selector, all, expedited_only }: &UnfreezeArguments,
 ) -> Result<()> {
     let freezes = list_freezes(hub).await?;
     if let Some(name) = names.iter().find(|name| freezes.iter().all(|freeze| freeze.name_any() != **name)) {
@@ -186,6 +213,10 @@ pub(crate) async fn unfreeze(
         bail!("no freeze has exactly the selector \"{selector}\"\n{}", format_freezes(&remaining).trim_end());
     }
     for freeze in &selected {
+        // The copy comes first, so that other runs stay frozen throughout.
+        if *expedited_only && !copy_for_hotfixes(hub, freeze).await? {
+            continue;
+        }
         // The object may have become an ordinary policy since it was listed.
         let preconditions = Preconditions { uid: freeze.uid(), resource_version: freeze.resource_version() };
         let name = freeze.name_any();

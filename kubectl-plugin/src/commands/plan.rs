@@ -3,6 +3,7 @@
 mod deletions;
 pub(super) mod files;
 mod rejection;
+pub(super) mod strategy;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -25,7 +26,9 @@ use crate::port_forward::{connect_to_controller, forward_to_pod};
 /// Maximum length of a variable's value in the table. JSON output has the whole value.
 const MAX_VALUE_CHARS: usize = 80;
 
-/// Preview a rollout without applying it
+/// Preview a rollout or a strategy without applying it
+///
+/// For a strategy, shows the rollouts that use it, and what changes for each.
 ///
 /// Exits with 1 if a rollout is invalid, or would hold until an edit, a retry, a resume or a permission for an agent.
 /// Approvals, deployment windows, freezes, outages and spec.paused do not change the exit code.
@@ -35,7 +38,10 @@ const MAX_VALUE_CHARS: usize = 80;
   kubectl clusterrollout plan -f rollout.yaml
 
   # Also show the queries of each gate
-  kubectl clusterrollout plan -f rollout.yaml --verbose")]
+  kubectl clusterrollout plan -f rollout.yaml --verbose
+
+  # Show what a changed strategy means for the rollouts that use it
+  kubectl clusterrollout plan -f strategy.yaml")]
 #[command(group(ArgGroup::new("input").required(true).args(["name", "filename", "kustomize"])))]
 #[command(mut_arg("namespaces", |flag| flag.conflicts_with_all(["filename", "kustomize"])))]
 pub(crate) struct PlanArguments {
@@ -59,13 +65,21 @@ pub(crate) struct PlanArguments {
 }
 
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &PlanArguments) -> Result<()> {
-    let AppliedObjects { rollouts, members, templates, strategies, policies, mut errors, .. } = match &arguments.name {
+    let applied = match &arguments.name {
         Some(name) => AppliedObjects { rollouts: vec![hub.rollout(name).await?], ..AppliedObjects::default() },
-        None => files::dry_run_files(connection, &arguments.files).await?,
+        None => files::read_previewed_files(connection, &arguments.files, |_| true).await?,
     };
-    let mut plans = Vec::new();
     let address = connect_to_controller(connection, &arguments.controller).await?;
-    for rollout in rollouts {
+    let mut errors = applied.errors.clone();
+    let mut previews = Vec::new();
+    for object in &applied.strategies {
+        match strategy::request_preview(&address.url, object, &applied).await {
+            Ok(preview) => previews.push(preview),
+            Err(error) => errors.push(format!("{error:#}")),
+        }
+    }
+    let mut plans = Vec::new();
+    for rollout in &applied.rollouts {
         let name = rollout.name_any();
         let scopes = crds::Scopes::from_spec(&rollout.spec);
         if arguments.diff && !hub.can_in_scopes("deploy", &scopes).await? {
@@ -73,11 +87,11 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
             continue;
         }
         let request = PlanRequest {
-            rollout,
-            members: members.clone(),
-            templates: templates.clone(),
-            strategies: strategies.clone(),
-            policies: policies.clone(),
+            rollout: rollout.clone(),
+            members: applied.members.clone(),
+            templates: applied.templates.clone(),
+            strategies: applied.strategies.clone(),
+            policies: applied.policies.clone(),
             diff: arguments.diff,
         };
         match controller::request_plan(&address.url, &request).await {
@@ -90,14 +104,17 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
     if arguments.output == Format::Table && !arguments.verbose {
         plans.iter_mut().for_each(remove_queries);
     }
-    match (arguments.output, plans.as_slice()) {
-        (_, []) => {}
-        (Format::Table, plans) => {
-            output::print_sanitized(&plans.iter().map(format_plan).collect::<Vec<_>>().join("\n"));
-        }
-        (format, [plan]) => output::print(plan, format)?,
-        (format, plans) => output::print(plans, format)?,
+    // Beside rollouts, a strategy matters only if it changes for others too.
+    previews.retain(|preview| applied.rollouts.is_empty() || (preview.is_changed && !preview.rollouts.is_empty()));
+    if arguments.output == Format::Table {
+        let strategies = previews.iter().map(|preview| strategy::format_preview(preview, &applied));
+        output::print_sanitized(&plans.iter().map(format_plan).chain(strategies).collect::<Vec<_>>().join("\n"));
+    } else if applied.rollouts.is_empty() {
+        print_one_or_all(&previews, arguments.output)?;
+    } else {
+        print_one_or_all(&plans, arguments.output)?;
     }
+    errors.extend(previews.iter().flat_map(strategy::list_errors).map(|error| output::sanitize_line(&error)));
     for plan in &plans {
         if let Some(crds::WaitingOnStatus { reason, message, .. }) = &plan.needs_action {
             let verb = if plan.waiting_on.is_some() { "start" } else { "finish" };
@@ -109,6 +126,14 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
     }
     ensure!(errors.is_empty(), errors.join("\n"));
     Ok(())
+}
+
+fn print_one_or_all<T: serde::Serialize>(items: &[T], format: Format) -> Result<()> {
+    match items {
+        [] => Ok(()),
+        [item] => output::print(item, format),
+        items => output::print(items, format),
+    }
 }
 
 fn remove_queries(plan: &mut PlanResponse) {

@@ -22,7 +22,9 @@ fn metrics_match_the_reference_snapshot() {
         let help = descriptor.split('"').nth(2).unwrap();
         assert!(text.contains(help), "add a series to populated_metrics for the metric \"{help}\"");
     }
-    let actual: String = text.split_inclusive('\n').filter(|line| !line.contains("_bucket{")).collect();
+    // The series of a family have a random order, so those that are still zero are left out.
+    let is_shown = |line: &&str| !line.contains("_bucket{") && !line.ends_with("} 0\n");
+    let actual: String = text.split_inclusive('\n').filter(is_shown).collect();
     insta::with_settings!({
         snapshot_path => ".",
         prepend_module_to_snapshot => false,

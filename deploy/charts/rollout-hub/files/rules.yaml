@@ -20,7 +20,10 @@ groups:
 
   - alert: ClusterRolloutStuck
     expr: |
-      max by (rollout) (clusterrollout_phase{phase=~"Progressing|RollingBack"}) == 1
+      max without (rollout_namespace, container, endpoint, instance, job, pod, service) (
+        label_replace(clusterrollout_rollout_labels, "namespace", "$1", "rollout_namespace", "(.*)")
+      )
+      and on (rollout) clusterrollout_phase{phase=~"Progressing|RollingBack"} == 1
       unless on (rollout) sum by (rollout) (changes(clusterrollout_members[30m])) > 0
       unless on (rollout) clusterrollout_waiting{reason=~"WindowClosed|Frozen"}
     for: 30m

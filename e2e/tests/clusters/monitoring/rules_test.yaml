@@ -22,6 +22,9 @@ tests:
   interval: 1m
   input_series:
   - {series: 'clusterrollout_controller_leading', values: '1x180'}
+  - {series: 'clusterrollout_rollout_labels{rollout="slow"}', values: '1x180'}
+  - {series: 'clusterrollout_rollout_labels{rollout="weekend"}', values: '1x180'}
+  - {series: 'clusterrollout_rollout_labels{rollout="stuck", stage="prod", team="a", rollout_namespace="shop", namespace="hub", pod="c1"}', values: '1x180'}
   - {series: 'clusterrollout_phase{rollout="slow", phase="Progressing"}', values: '1x180'}
   - {series: 'clusterrollout_members{rollout="slow", state="healthy"}', values: '0+1x180'}
   - {series: 'clusterrollout_phase{rollout="weekend", phase="Progressing"}', values: '1x180'}
@@ -33,7 +36,7 @@ tests:
   - expr: 'ALERTS{alertstate="firing"}'
     eval_time: 2h
     exp_samples:
-    - labels: 'ALERTS{alertname="ClusterRolloutStuck", alertstate="firing", rollout="stuck", severity="warning"}'
+    - labels: 'ALERTS{alertname="ClusterRolloutStuck", alertstate="firing", rollout="stuck", severity="warning", stage="prod", team="a", namespace="shop"}'
       value: 1
 
 - name: members are late after one hour, unless the rollout was rolled back
@@ -45,6 +48,7 @@ tests:
   - {series: 'clusterrollout_members{rollout="a", state="updating"}', values: '5x180'}
   - {series: 'clusterrollout_run_started_timestamp_seconds{rollout="a"}', values: '0x180'}
   - {series: 'clusterrollout_phase{rollout="b", phase="RolledBack"}', values: '1x180'}
+  - {series: 'clusterrollout_controller_alert{rollout="b", alert="RolloutRolledBack", severity="warning"}', values: '1x180'}
   - {series: 'clusterrollout_members{rollout="b", state="not_started"}', values: '5x180'}
   - {series: 'clusterrollout_run_started_timestamp_seconds{rollout="b"}', values: '0x180'}
   promql_expr_test:
@@ -64,16 +68,27 @@ tests:
   interval: 1m
   input_series:
   - {series: 'clusterrollout_controller_leading', values: '1x180'}
-  - {series: 'clusterrollout_phase{rollout="a", phase="Holding"}', values: '1x180'}
-  - {series: 'clusterrollout_waiting{rollout="a", reason="ManagedByGitOps"}', values: '1x180'}
-  - {series: 'clusterrollout_phase{rollout="b", phase="Verifying"}', values: '1x180'}
-  - {series: 'clusterrollout_waiting{rollout="b", reason="Pause"}', values: '1x180'}
+  - {series: 'clusterrollout_controller_alert{rollout="a", alert="RolloutHeld", reason="ManagedByGitOps", severity="warning"}', values: '1x180'}
+  - {series: 'clusterrollout_controller_alert{rollout="b", alert="RolloutApprovalWaiting", severity="info"}', values: '1x180'}
   promql_expr_test:
   - {expr: 'ALERTS{alertstate="firing"}', eval_time: 59m}
   - expr: 'ALERTS{alertstate="firing"}'
     eval_time: 61m
     exp_samples:
-    - labels: 'ALERTS{alertname="ClusterRolloutOnHold", alertstate="firing", reason="ManagedByGitOps", rollout="a", severity="warning"}'
+    - labels: 'ALERTS{alert="RolloutHeld", alertname="ClusterRolloutOnHold", alertstate="firing", reason="ManagedByGitOps", rollout="a", severity="warning"}'
+      value: 1
+
+- name: a hold with lost traffic is critical at once, and names its owner
+  interval: 1m
+  input_series:
+  - {series: 'clusterrollout_controller_leading', values: '1x180'}
+  - series: 'clusterrollout_controller_alert{rollout="a", alert="RolloutHeld", reason="TrafficDropped", severity="critical", stage="prod", team="a", rollout_namespace="shop", namespace="hub", pod="c1"}'
+    values: '1x180'
+  promql_expr_test:
+  - expr: ALERTS
+    eval_time: 1m
+    exp_samples:
+    - labels: 'ALERTS{alertname="ClusterRolloutUsersAtRisk", alertstate="firing", alert="RolloutHeld", reason="TrafficDropped", rollout="a", severity="critical", stage="prod", team="a", namespace="shop"}'
       value: 1
 
 - name: controllers are running without a leader

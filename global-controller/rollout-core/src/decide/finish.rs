@@ -37,7 +37,7 @@ pub(super) fn finish_decision(draft: &mut Draft<'_>, before: &RolloutState) -> D
         // Another decision follows immediately. A hold or alert that is derived from incomplete records could be wrong,
         // so raise only the alerts that follow from the runs themselves, and resolve none.
         let firing_alerts = alerts::run_alerts(&draft.state, inputs);
-        draft.state.header.alerts.raise(firing_alerts, inputs.now);
+        draft.state.header.alerts.raise(firing_alerts, &inputs.hub.labels, inputs.now);
     }
     let wake_at = next_decision_time(draft);
     let mut state = draft.state.clone();
@@ -82,7 +82,7 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
     draft.state.header.held_for = hold.map(|hold| hold.emit(draft, None));
     draft.state.header.catch_up_held_for = other_hold.map(|hold| hold.emit(draft, earlier_run));
     let header = &mut draft.state.header;
-    header.alerts.raise(new_alerts, draft.inputs.now);
+    header.alerts.raise(new_alerts, &draft.inputs.hub.labels, draft.inputs.now);
     header.alerts.resolve_others(&firing_keys, draft.inputs.now);
 }
 
@@ -121,6 +121,7 @@ fn next_decision_time(draft: &mut Draft<'_>) -> Option<Timestamp> {
         deletion::next_deadline(state, inputs),
         state.header.prerequisites.as_ref().map(|recorded| recorded.not_before),
     ];
+    times.extend(state.header.alerts.settle_times());
     for run in &state.runs {
         times.extend([
             run.phase.ends_at(),

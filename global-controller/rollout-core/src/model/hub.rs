@@ -6,7 +6,7 @@ use crds::Scopes;
 use serde::{Deserialize, Serialize};
 
 use crate::common::{MemberMap, MemberName, Timestamp, format};
-use crate::model::{Dependencies, Policies, Problem, ProblemScope, Provenance};
+use crate::model::{Dependencies, OwnerLabels, Policies, Problem, ProblemScope, Provenance};
 
 /// The state of the hub, other than the rollout object.
 #[allow(clippy::struct_excessive_bools)] // The flags are independent.
@@ -29,6 +29,8 @@ pub struct HubInfo {
     pub restored: Option<HubRestore>,
     /// The scopes that the rollout changes, according to its spec.
     pub scopes: Scopes,
+    /// The labels of the rollout that its alerts carry.
+    pub labels: OwnerLabels,
     /// The member that represents the hub, if the rollout's objects are on the hub. Its agent acts for all members.
     pub member: Option<HubMember>,
     /// The state of the rollouts in `dependsOn`.

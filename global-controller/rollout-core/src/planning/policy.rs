@@ -2,7 +2,7 @@
 //!
 //! `policy_block` is the only enforcement point. The tally, the waiting reasons, plans and the lint all use it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crds::{Intent, Reason, RolloutAssignmentSpec, RolloutAssignmentStatus};
@@ -31,6 +31,37 @@ pub enum Opening {
     NotBefore(Timestamp),
     /// Only after a policy is changed.
     Never,
+}
+
+/// What it takes to get a run past closed windows and freezes (rule 59).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HotfixPath {
+    /// Whether the run is expedited already.
+    pub is_expedited: bool,
+    /// The freezes that do not allow expedited runs.
+    pub freezes: BTreeSet<String>,
+    /// The other policies that do not, whether or not their windows are closed.
+    pub policies: BTreeSet<String>,
+}
+
+impl HotfixPath {
+    /// Returns the path for these members of a run, unless the run has ended.
+    pub(crate) fn of(run: &Run, members: &[&MemberName], inputs: &Inputs) -> Option<Self> {
+        if !run.is_progressing() {
+            return None;
+        }
+        let matching = members.iter().flat_map(|name| inputs.policies_for(run, name));
+        let obstacles: BTreeMap<&String, bool> = matching
+            .filter(|policy| !policy.allow_expedite)
+            .map(|policy| (&policy.name, policy.frozen_by.is_some()))
+            .collect();
+        let mut path = Self { is_expedited: run.expedited_by.is_some(), ..Self::default() };
+        for (name, is_freeze) in obstacles {
+            let names = if is_freeze { &mut path.freezes } else { &mut path.policies };
+            names.insert(name.clone());
+        }
+        Some(path)
+    }
 }
 
 impl PolicyBlock {

@@ -7,18 +7,22 @@
 //!
 //! An alert keeps the same labels while it fires. Details that change, such as counts and names, go in the description.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crds::Verdict;
+use crds::{Reason, Verdict};
 
 use super::reason::{catch_up_hold, degraded_after_success, earlier_reasons, select_reason};
-use super::wait::format_wait;
-use crate::common::{RolloutName, TimeDelta, Timestamp, format};
+use super::wait::{format_wait, may_hurt_users};
+use crate::common::{MemberName, RolloutName, TimeDelta, Timestamp, format};
 use crate::holds::check_gate_hold;
 use crate::holds::members::unreachable_reason;
 use crate::holds::rollback::incomplete_rollback;
-use crate::model::{AlertKey, AlertKind, CatchUp, Inputs, RaisedAlert, RolloutState, Run, RunPhase};
+use crate::model::{
+    AlertKey, AlertKind, CatchUp, Inputs, RaisedAlert, RolloutState, Run, RunPhase, Severity, namespace_label,
+    targets_of,
+};
 use crate::planning::next_run::run_ahead_of_queue;
+use crate::planning::policy::PolicyBlock;
 use crate::progress::category::Category;
 use crate::progress::tally::Tally;
 use crate::progress::view::{RolloutView, RunView};
@@ -33,6 +37,8 @@ const RESOLVED_RETENTION: TimeDelta = TimeDelta::from_days(1);
 pub struct Alert {
     /// The kind of the alert.
     pub kind: AlertKind,
+    /// The severity, which is also a label.
+    pub severity: Severity,
     /// The identifying labels, which do not change while the alert fires.
     pub labels: BTreeMap<String, String>,
     /// A one-line summary.
@@ -81,25 +87,68 @@ impl AlertKind {
 }
 
 impl AlertKey {
-    fn of(kind: AlertKind, run: Option<&Run>) -> Self {
-        let run = run.map(|run| (run.number, run.revision.clone()));
-        Self { kind, run, stage: None, step: None, reason: None }
+    /// Returns the key of an alert about the stage that `run` has reached. Without a run, the alert is about the spec.
+    fn of(kind: AlertKind, run: Option<&Run>, inputs: &Inputs) -> Self {
+        Self {
+            kind,
+            run: run.map(|run| (run.number, run.revision.clone())),
+            stage: run.map(|run| run.stage_name().clone()).filter(|name| !name.is_empty()),
+            step: None,
+            reason: None,
+            namespace: namespace_label(&run.map_or_else(|| inputs.hub.scopes.namespaces.clone(), list_namespaces)),
+            is_harmful: false,
+        }
     }
 
-    fn labels(&self, rollout: &RolloutName) -> BTreeMap<String, String> {
-        let Self { kind, run, stage, step, reason } = self;
-        let common_labels = [("alertname", kind.name()), ("rollout", rollout), ("severity", kind.severity().as_str())];
-        let mut labels: BTreeMap<String, String> =
-            common_labels.map(|(name, value)| (name.into(), value.into())).into();
-        if let Some((number, revision)) = run {
-            labels.insert("run".to_owned(), number.to_string());
-            labels.insert("revision".to_owned(), revision.to_string());
+    /// Returns the key of an alert about a wait.
+    fn of_wait(kind: AlertKind, view: RolloutView<'_>, run: Option<&Run>, waiting: &WaitingOn) -> Self {
+        let mut key = Self::of(kind, run, view.inputs);
+        key.reason = (kind == AlertKind::Held).then(|| waiting.reason());
+        let Some(run) = run else { return key };
+        key.is_harmful = may_hurt_users(view, waiting, run);
+        // Any other hold may quote the spec, which can have other namespaces than the run.
+        if kind == AlertKind::Held && !key.is_harmful {
+            key.namespace = namespace_label(&(&list_namespaces(run) | &view.inputs.hub.scopes.namespaces));
         }
-        labels.extend(stage.as_ref().map(|stage| ("stage".to_owned(), stage.to_string())));
-        labels.extend(step.map(|step| ("step".to_owned(), step.to_string())));
-        labels.extend(reason.as_ref().map(|reason| ("reason".to_owned(), reason.to_string())));
-        labels
+        if run.is_progressing() { key } else { key.in_stage_of(view.of(run), &waiting.affected_members()) }
     }
+
+    /// Moves the alert to the last stage of these members, if any. A run that has reached prod can have drift in staging.
+    fn in_stage_of(self, view: RunView<'_>, members: &[&MemberName]) -> Self {
+        let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+        let stages = members.iter().map(|name| inputs.stage_of(run, name, state.members.get(*name)));
+        let Some(index) = stages.max() else { return self };
+        Self { stage: Some(run.stage_at(index).name.clone()).filter(|name| !name.is_empty()), ..self }
+    }
+}
+
+/// Returns the namespaces of a run's objects. A run that retires a service has those of the objects that it deletes.
+pub(super) fn list_namespaces(run: &Run) -> BTreeSet<String> {
+    let mut namespaces = if run.payload.is_empty() {
+        run.previous_namespaces.clone()
+    } else {
+        targets_of(&run.payload).into_iter().map(|target| target.namespace).collect()
+    };
+    namespaces.remove("");
+    namespaces
+}
+
+fn build_labels(raised: &RaisedAlert, state: &RolloutState) -> BTreeMap<String, String> {
+    let key = &raised.key;
+    let run = key.run.as_ref();
+    raised.labels.to_prometheus(&[
+        ("alertname", key.kind.name()),
+        ("severity", key.severity().as_str()),
+        ("rollout", state.header.name.as_str()),
+        // Another team can take the name of a deleted rollout.
+        ("uid", state.header.uid.as_str()),
+        ("namespace", key.namespace.as_str()),
+        ("stage", key.stage.as_deref().unwrap_or_default()),
+        ("run", &run.map(|(number, _)| number.to_string()).unwrap_or_default()),
+        ("revision", &run.map(|(_, revision)| revision.to_string()).unwrap_or_default()),
+        ("step", &key.step.map(|step| step.to_string()).unwrap_or_default()),
+        ("reason", key.reason.as_ref().map(Reason::as_str).unwrap_or_default()),
+    ])
 }
 
 /// Returns the alerts to send for a rollout: those in the committed state, with up-to-date descriptions.
@@ -120,7 +169,7 @@ pub fn alerts(state: &RolloutState, inputs: &Inputs) -> Vec<Alert> {
 }
 
 fn build_alert(raised: &RaisedAlert, cause: Option<&AlertCause<'_>>, view: RolloutView<'_>) -> Alert {
-    let RaisedAlert { key, since, until, text } = raised;
+    let RaisedAlert { key, since, until, text, .. } = raised;
     let header = &view.state.header;
     let summary = key.kind.summary(&header.name, describe_payload(key, view.state, view.inputs).as_ref());
     let description = if until.is_some() {
@@ -131,7 +180,8 @@ fn build_alert(raised: &RaisedAlert, cause: Option<&AlertCause<'_>>, view: Rollo
         // The explain command needs the rollout object.
         if header.missing_since.is_some() { text } else { format_description(&text, &header.name) }
     };
-    Alert { kind: key.kind, labels: key.labels(&header.name), summary, description, since: *since, until: *until }
+    let labels = build_labels(raised, view.state);
+    Alert { kind: key.kind, severity: key.severity(), labels, summary, description, since: *since, until: *until }
 }
 
 /// Appends the `explain` command to an alert's text. A long text is shortened in the middle so that the command is
@@ -175,7 +225,8 @@ pub(crate) fn firing_alerts<'a>(
     let current = current_run.map(|run| (run, waiting));
     for (run, waiting) in earlier.iter().map(|(run, reason)| (*run, Some(reason))).chain(current) {
         if let Some(unreachable) = unreachable_members(view, run, waiting) {
-            add(AlertKey::of(AlertKind::MembersUnreachable, Some(run)), AlertCause::wait(unreachable, Some(run)));
+            let key = AlertKey::of_wait(AlertKind::MembersUnreachable, view, Some(run), &unreachable);
+            add(key, AlertCause::wait(unreachable, Some(run)));
         }
         // A manual pause or an unhealthy member must not hide that users are hurt.
         if matches!(
@@ -183,7 +234,7 @@ pub(crate) fn firing_alerts<'a>(
             Some(WaitingOn::Paused { .. } | WaitingOn::MemberUnhealthy { .. } | WaitingOn::MemberDisrupted { .. })
         ) && run.is_progressing()
             && let Err(hold) = check_gate_hold(view.of(run))
-            && let Some(key) = hold_alert(Some(run), &hold)
+            && let Some(key) = hold_alert(view, Some(run), &hold)
         {
             add(key, AlertCause::wait(hold, Some(run)));
         }
@@ -191,35 +242,36 @@ pub(crate) fn firing_alerts<'a>(
         // fluctuate.
         if run.phase == RunPhase::AwaitingApproval && !state.header.paused {
             let members = view.of(run).total().assigned;
-            let stage = Some(run.stage_name().clone()).filter(|name| !name.is_empty());
             let key = AlertKey {
-                stage,
                 step: Some(run.step_number()),
-                ..AlertKey::of(AlertKind::ApprovalWaiting, Some(run))
+                ..AlertKey::of(AlertKind::ApprovalWaiting, Some(run), inputs)
             };
             add(key, AlertCause::wait(WaitingOn::approval(run, members, view.state), Some(run)));
         }
     }
     if let Some(hold) = catch_up {
-        let key = AlertKey { reason: Some(hold.reason()), ..AlertKey::of(AlertKind::Held, state.accepted_run()) };
+        let key = AlertKey::of_wait(AlertKind::Held, view, state.accepted_run(), hold);
         add(key, AlertCause::wait(hold.clone(), state.accepted_run()));
     }
     if let Some(run) = state.accepted_run()
-        && let Some(text) = describe_failed_catch_up(view.of(run))
+        && let Some((key, text)) = failed_catch_up_alert(view.of(run))
     {
-        add(AlertKey::of(AlertKind::GateFailed, Some(run)), AlertCause::Text(text));
+        add(key, AlertCause::Text(text));
     }
     if let Some(degraded) = degraded_after_success(state, inputs) {
         let run = state.successful_run();
-        add(AlertKey::of(AlertKind::GateFailed, run), AlertCause::wait(degraded, run));
+        add(AlertKey::of_wait(AlertKind::GateFailed, view, run, &degraded), AlertCause::wait(degraded, run));
     }
     if let Some(incomplete) = incomplete_rollback(view).filter(WaitingOn::is_hold) {
         let run = state.runs.iter().rfind(|run| run.is_rolled_back());
-        add(AlertKey::of(AlertKind::RollbackIncomplete, run), AlertCause::wait(incomplete, run));
+        add(
+            AlertKey::of_wait(AlertKind::RollbackIncomplete, view, run, &incomplete),
+            AlertCause::wait(incomplete, run),
+        );
     }
     let current = waiting.map(|waiting| (current_run, waiting));
     for (run, waiting) in earlier.iter().map(|(run, reason)| (Some(*run), reason)).chain(current) {
-        if let Some(key) = hold_alert(run, waiting) {
+        if let Some(key) = hold_alert(view, run, waiting) {
             add(key, AlertCause::wait(waiting.clone(), run));
         }
     }
@@ -230,32 +282,39 @@ pub(crate) fn firing_alerts<'a>(
     firing
 }
 
-/// Describes the members that have failed in their catch-up, unless the hold for too many of them already alerts (rule 35).
-fn describe_failed_catch_up(view: RunView<'_>) -> Option<String> {
+/// Returns the alert for members that have failed in their catch-up, unless the hold for too many of them already alerts (rule 35).
+fn failed_catch_up_alert(view: RunView<'_>) -> Option<(AlertKey, String)> {
     let failed: Vec<_> = view.catching_up(CatchUp::Failed).collect();
     (!failed.is_empty() && !view.run.is_catch_up_held() && !view.rollout.inputs.desired.is_deleted()).then(|| {
         let revision = view.run.revision_name();
         let failures = view.run.describe_member_failures();
-        format!(
+        let text = format!(
             "Rolled back {}, which failed in the catch-up with revision {revision} ({failures})",
             format::named_clusters(&failed)
-        )
+        );
+        (AlertKey::of(AlertKind::GateFailed, Some(view.run), view.rollout.inputs).in_stage_of(view, &failed), text)
     })
 }
 
 /// Returns the alert for a waiting reason, unless it is no hold or has an alert of its own.
-fn hold_alert(run: Option<&Run>, waiting: &WaitingOn) -> Option<AlertKey> {
-    match waiting {
-        WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => Some(AlertKey::of(AlertKind::GateFailed, run)),
+fn hold_alert(view: RolloutView<'_>, run: Option<&Run>, waiting: &WaitingOn) -> Option<AlertKey> {
+    let kind = match waiting {
+        WaitingOn::Gate { verdict: Some(Verdict::Fail), .. } => AlertKind::GateFailed,
         WaitingOn::RollbackIncomplete { .. }
         | WaitingOn::MemberUnreachable { .. }
-        | WaitingOn::DegradedAfterSuccess { .. } => None,
+        | WaitingOn::DegradedAfterSuccess { .. } => return None,
         // The `RolledBack` alert already covers the quarantine of the latest run.
-        WaitingOn::NeedsRetry { .. } if run.is_some_and(Run::is_rolled_back) => None,
-        reason => {
-            reason.is_hold().then(|| AlertKey { reason: Some(reason.reason()), ..AlertKey::of(AlertKind::Held, run) })
+        WaitingOn::NeedsRetry { .. } if run.is_some_and(Run::is_rolled_back) => return None,
+        // A freeze is an intended wait, but not for a hotfix, which may also be queued behind the frozen run.
+        WaitingOn::Policy { block: PolicyBlock::Closed(_), hotfix: Some(hotfix), .. }
+            if hotfix.is_expedited || view.state.header.expedited.is_some() =>
+        {
+            AlertKind::Held
         }
-    }
+        reason if reason.is_hold() => AlertKind::Held,
+        _ => return None,
+    };
+    Some(AlertKey::of_wait(kind, view, run, waiting))
 }
 
 /// Returns the alerts that follow from the run alone, each with its text. They are valid even if the decision is
@@ -270,7 +329,7 @@ pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Aler
     };
     let is_rolling_back = run.phase == RunPhase::RollingBack;
     let phase_alert = if is_rolling_back { AlertKind::RollingBack } else { AlertKind::RolledBack };
-    // Once the members have rolled back, the gate failure no longer needs to page anyone.
+    // The rollback is the remedy, so neither alert is critical. One that fails raises `RollbackIncomplete`.
     let gate_alert = (run.failed_analysis().is_some() && is_rolling_back).then_some(AlertKind::GateFailed);
     let headline = if is_rolling_back { "Rolling back" } else { "Rolled back" };
     let is_quarantined = state.header.revisions.is_quarantined(&run.revision);
@@ -282,7 +341,10 @@ pub(crate) fn run_alerts(state: &RolloutState, inputs: &Inputs) -> BTreeMap<Aler
         PayloadDescription::of(&run.revision, &run.payload).revision_with_content()
     );
     let text = format::truncate_middle(&text, format::MAX_MESSAGE_CHARS);
-    std::iter::once(phase_alert).chain(gate_alert).map(|kind| (AlertKey::of(kind, Some(run)), text.clone())).collect()
+    std::iter::once(phase_alert)
+        .chain(gate_alert)
+        .map(|kind| (AlertKey::of(kind, Some(run), inputs), text.clone()))
+        .collect()
 }
 
 /// Returns whether this run rolls out the desired revision, or the one that it is queued behind.

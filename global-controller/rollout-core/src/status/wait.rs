@@ -5,7 +5,7 @@ use crds::{ActionKind, WaitingOnStatus};
 use crate::holds::check_gate;
 use crate::model::Run;
 use crate::progress::view::RolloutView;
-use crate::waiting::{CommandTarget, Impact, WaitingOn};
+use crate::waiting::{CommandTarget, Impact, UserImpact, WaitingOn};
 
 /// Describes a wait of `run`, and suggests only these `actions`. This may read the record of every member, so a decision
 /// calls it only for a new hold.
@@ -31,6 +31,15 @@ pub(crate) fn format_wait(view: RolloutView<'_>, waiting: &WaitingOn, run: Optio
     let mut actions = ActionKind::ALL.to_vec();
     actions.retain(|action| *action != ActionKind::Abort || !run.is_finished());
     waiting.join_steps(describe_wait(view, waiting, run, &actions), rollout)
+}
+
+/// Returns whether `run` may be hurting users during a wait. Unlike the text that says so, this reads no member's record.
+pub(super) fn may_hurt_users(view: RolloutView<'_>, waiting: &WaitingOn, run: &Run) -> bool {
+    if !run.has_assigned() && !run.is_accepted() {
+        return false;
+    }
+    let hidden_hold = find_hidden_hold(view, waiting, run);
+    waiting.impact_in_run(hidden_hold.as_ref(), true).is_some_and(UserImpact::may_be_harmful)
 }
 
 /// Returns the hold of the gate, if `waiting` takes precedence over it and does not say that users may be hurt.

@@ -72,6 +72,14 @@ impl WaitingOn {
             _ => return None,
         })
     }
+
+    /// Returns [`Self::user_impact`] with the `hidden_hold` of the gate, in a run that may have updated clusters.
+    pub(crate) fn impact_in_run(&self, hidden_hold: Option<&Self>, is_exposed: bool) -> Option<UserImpact> {
+        let users = hidden_hold.unwrap_or(self).user_impact()?;
+        // A cluster that keeps failing beside updated ones may share a database with them.
+        let may_share_cause = users == UserImpact::WithoutRevision && self.is_hold() && is_exposed;
+        Some(if may_share_cause { UserImpact::Possible } else { users })
+    }
 }
 
 /// What a wait means for users, in one run.
@@ -87,12 +95,10 @@ pub(crate) struct Impact {
 impl Impact {
     /// Returns the impact of a wait in `run`, if it has any. This reads the record of every member.
     pub fn of(waiting: &WaitingOn, hidden_hold: Option<WaitingOn>, run: &Run, state: &RolloutState) -> Option<Self> {
-        let mut users = hidden_hold.as_ref().unwrap_or(waiting).user_impact()?;
+        // Most waits have no impact, and need no exposure.
+        hidden_hold.as_ref().unwrap_or(waiting).user_impact()?;
         let exposure = Exposure::of(run, state);
-        // A cluster that keeps failing beside updated ones may share a database with them.
-        if users == UserImpact::WithoutRevision && waiting.is_hold() && exposure.clusters > 0 {
-            users = UserImpact::Possible;
-        }
+        let users = waiting.impact_in_run(hidden_hold.as_ref(), exposure.clusters > 0)?;
         let is_installation = state.accepted_revision().is_none() && run.payload.manifests().is_some();
         Some(Self { users, is_installation, hidden_hold, exposure })
     }

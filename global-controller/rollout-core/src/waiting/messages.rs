@@ -229,7 +229,7 @@ impl WaitingOn {
             Self::ClusterMismatch { members, .. } => {
                 format!("Cannot update {}: cluster identity mismatch.", members.format_clusters())
             }
-            Self::Policy { members, block, description, opening } => {
+            Self::Policy { members, block, description, opening, .. } => {
                 format_block(members, block, description, *opening)
             }
             Self::AgentTooOld { members, required_level } => format_agent_too_old(members, *required_level),

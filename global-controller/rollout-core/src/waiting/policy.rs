@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::WaitingOn;
 use crate::common::{MemberMap, MemberName, ShortList, format};
 use crate::model::{Inputs, MemberRecord, Run};
-use crate::planning::policy::{Opening, PolicyBlock, policy_block};
+use crate::planning::policy::{HotfixPath, Opening, PolicyBlock, policy_block};
 
 impl WaitingOn {
     /// Returns the most relevant reason why policies block some of these members: a hold, or else a freeze, or else the
@@ -36,7 +36,9 @@ impl WaitingOn {
         let (rank, block) = first.clone();
         let period = if let PolicyBlock::Closed(policy) = &block { policy.period_at(inputs.now) } else { None };
         let description = period.map(|period| period.description.clone()).unwrap_or_default();
-        Some(Self::Policy { members, block, description, opening: rank.map_or(Opening::Never, |(_, opening)| opening) })
+        let opening = rank.map_or(Opening::Never, |(_, opening)| opening);
+        let blocked: Vec<&MemberName> = waits.iter().map(|(name, _)| *name).collect();
+        Some(Self::Policy { members, block, description, opening, hotfix: HotfixPath::of(run, &blocked, inputs) })
     }
 }
 

@@ -69,6 +69,36 @@ impl WaitingOn {
         listed.map(|detail| format::truncate_middle(detail, format::MAX_MESSAGE_CHARS)).collect()
     }
 
+    /// Returns the members that a hold is about. Returns none unless it names all of them.
+    pub(crate) fn affected_members(&self) -> Vec<&MemberName> {
+        match self {
+            Self::RollbackIncomplete { members, .. }
+            | Self::ProgressDeadlineExceeded { members, .. }
+            | Self::WorkloadMissing { members, .. }
+            | Self::Rejected { members }
+            | Self::ManagedByGitOps { members }
+            | Self::ManualUndo { members }
+            | Self::Drifted { members, .. }
+            | Self::MemberFailed { members, .. }
+            | Self::UpdateBlocked { members }
+                if members.first.len() == members.len() =>
+            {
+                members.first.iter().map(|member| &member.name).collect()
+            }
+            Self::CatchUpHeld { members, .. }
+            | Self::CatchUpAnalysis { members, .. }
+            | Self::Delayed { members, .. }
+            | Self::ClusterMismatch { members, .. }
+            | Self::Policy { members, .. }
+            | Self::AgentTooOld { members, .. }
+                if members.first.len() == members.len() =>
+            {
+                members.first.iter().collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the first members whose agents must act before the wait ends.
     fn awaited_members(&self) -> Vec<&MemberName> {
         match self {

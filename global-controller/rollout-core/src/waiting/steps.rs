@@ -11,10 +11,10 @@ use crate::analysis::describe::delays::Delay;
 use crate::analysis::describe::hold::{HoldText, WayOut, explain_hold};
 use crate::analysis::sources::{MissingSource, SourceKind};
 use crate::common::diagnosis::next_step;
-use crate::common::{MemberName, RolloutName};
+use crate::common::{MemberName, RolloutName, format};
 use crate::model::{Problem, ProblemScope, TemplateProblem};
 use crate::planning::dependencies::DependencyWait;
-use crate::planning::policy::PolicyBlock;
+use crate::planning::policy::{HotfixPath, PolicyBlock};
 use crate::progress::reports::MemberProblem;
 
 const SHOW_LABELS: &str = "kubectl get memberclusters --show-labels";
@@ -142,6 +142,10 @@ impl Steps<'_> {
             WaitingOn::Policy { block: PolicyBlock::Unreadable(_), .. } => self.advise("Ask a hub administrator to correct the policy"),
             WaitingOn::Policy { block: PolicyBlock::Strategy(_), .. } => {
                 self.advise("Set spec.strategyRef to one of them. If it is set, the clusters wait for the next run")
+            }
+            // A closed window is routine, so only a hotfix is told how to pass it.
+            WaitingOn::Policy { block, hotfix: Some(hotfix), .. } if block.is_freeze() || hotfix.is_expedited => {
+                self.for_hotfix(hotfix)
             }
             WaitingOn::HubRestored { .. } => {
                 self.advise("Bring the hub up to date, including any missing rollouts").rollout_action(
@@ -297,6 +301,30 @@ impl Steps<'_> {
             | WaitingOn::Cleanup { .. }
             | WaitingOn::Decision => self,
         }
+    }
+
+    fn for_hotfix(mut self, HotfixPath { is_expedited, freezes, policies }: &HotfixPath) -> Self {
+        self = self.advise(if *is_expedited {
+            "The run is expedited, but passes only if every policy on these clusters allows that"
+        } else {
+            "Only an urgent fix should pass a freeze. It must be expedited, and every policy on these clusters must allow that"
+        });
+        if !policies.is_empty() {
+            let names = format::list(&Vec::from_iter(policies));
+            self = self.advise(&format!("Ask a hub administrator to set allowExpedite: true in RolloutPolicy {names}"));
+        }
+        if !freezes.is_empty() {
+            let names: Vec<&str> = freezes.iter().map(String::as_str).collect();
+            let names = format::fit_list(&names).join(" ");
+            self = self.command(
+                "To let expedited runs pass while all others stay frozen",
+                &format!("kubectl clusterrollout unfreeze {names} --expedited-only"),
+            );
+        }
+        if *is_expedited {
+            return self;
+        }
+        self.rollout_action("To expedite the fix", "kubectl clusterrollout expedite NAME --reason REASON")
     }
 
     fn for_delay(mut self, delay: &Delay, member: Option<&MemberName>) -> Self {

@@ -307,6 +307,7 @@ fn normalize(state: &mut RolloutState) {
     alerts.retain(|raised| raised.until.is_none());
     for raised in alerts.iter_mut() {
         raised.text = None;
+        raised.is_flapping = false;
         raised.since = NOW;
     }
     alerts.sort_by(|item, other| item.key.cmp(&other.key));

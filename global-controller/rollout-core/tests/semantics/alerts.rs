@@ -1,9 +1,10 @@
 //! Outgoing alerts: their conditions, labels, start times and end times.
 
 use crds::{ActionKind, Phase};
-use rollout_core::{Alert, AlertKind, Reachability, Timestamp};
+use rollout_core::{Alert, AlertKind, OwnerLabels, Reachability, Severity, Timestamp, namespace_label};
 
 use crate::simulation::metrics::{canaries, configured, of_thousand};
+use crate::simulation::stages::staged;
 use crate::simulation::{Simulation, Spec};
 
 impl Simulation {
@@ -51,7 +52,11 @@ fn rule_29_failed_gate_and_rollback_alert_immediately_and_rolled_back_fires_unti
     assert_eq!(sim.phase(), Phase::RollingBack);
     assert_eq!(sim.firing_alerts(), ["RolloutGateFailed run=1", "RolloutRollingBack run=1"]);
     let failed = sim.alert(AlertKind::GateFailed);
-    assert_eq!((failed.since, failed.labels["severity"].as_str()), (started_at, "critical"));
+    assert_eq!(
+        (failed.since, failed.labels["severity"].as_str()),
+        (started_at, "warning"),
+        "the rollback is the remedy"
+    );
     assert_eq!(failed.summary, "Rollout checkout failed its gate (Deployment shop/checkout)");
     assert!(
         failed.description.contains("success-rate failed on cluster m1 (94%, minimum 99.5%, 1000 requests)"),
@@ -128,6 +133,7 @@ fn rule_32_manual_mode_alerts_on_failed_gate_without_rollback() {
     sim.stub_metric("success-rate", Some("m1"), of_thousand(900.0));
     sim.run_for(20);
     assert_eq!((sim.reason(), sim.firing_alerts()), ("GateFailed", vec!["RolloutGateFailed run=1".to_owned()]));
+    assert_eq!(sim.alert(AlertKind::GateFailed).labels["severity"], "critical");
 }
 
 #[test]
@@ -220,4 +226,54 @@ fn recurring_alert_restarts_and_resolved_alerts_are_bounded() {
         sim.settle();
         assert!(sim.alerts().len() <= 20, "{:?}", sim.alerts().len());
     }
+}
+
+fn select_labels(labels: &[(&str, &str)]) -> OwnerLabels {
+    OwnerLabels::select(&labels.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect())
+}
+
+#[test]
+fn bad_build_in_staging_names_its_owner_and_is_never_critical() {
+    let mut sim = staged("staging1 prod1", &[("staging", "soak: 300"), ("prod", "soak: 300")]);
+    sim.hub.labels = select_labels(&[("team", "checkout")]);
+    sim.set_analysis("{interval: 10}");
+    sim.settle();
+    sim.degrade("staging1");
+    sim.run_for(120);
+    assert_eq!((sim.phase(), sim.alerts().len()), (Phase::RolledBack, 3));
+    for alert in sim.alerts() {
+        let labels = ["severity", "stage", "namespace", "team", "uid"].map(|name| alert.labels[name].as_str());
+        assert_eq!(labels, ["warning", "staging", "shop", "checkout", sim.state.header.uid.as_str()]);
+    }
+
+    let before = sim.alert(AlertKind::RolledBack);
+    sim.hub.labels = select_labels(&[("team", "other")]);
+    sim.advance(60);
+    sim.settle();
+    assert_eq!(sim.alert(AlertKind::RolledBack), before, "the labels do not change while the alert fires");
+}
+
+#[test]
+fn hold_after_a_success_has_the_stage_of_its_cluster() {
+    for stage in ["staging", "prod"] {
+        let mut sim = staged("staging1 prod1", &[("staging", ""), ("prod", "")]);
+        sim.run_to_completion();
+        sim.send_report(&format!("{stage}1"), crds::ReportOutcome::WorkloadMissing);
+        sim.decide();
+        let held = sim.alert(AlertKind::Held);
+        assert_eq!((held.labels["stage"].as_str(), held.severity), (stage, Severity::Warning));
+    }
+}
+
+#[test]
+fn labels_of_a_rollout_get_valid_names_and_replace_none_of_the_alert() {
+    let labels = [("severity", "none"), ("stage", "prod"), ("app.kubernetes.io/name", "a"), ("3d", "b"), ("empty", "")];
+    let converted = select_labels(&labels).to_prometheus(&[("severity", "critical"), ("stage", "")]);
+    let expected = [("_3d", "b"), ("app_kubernetes_io_name", "a"), ("severity", "critical")];
+    assert_eq!(Vec::from_iter(converted.iter().map(|(name, value)| (name.as_str(), value.as_str()))), expected);
+
+    let keys: Vec<String> = (0..500).map(|number| format!("a.io/{number}")).chain(["team".to_owned()]).collect();
+    let many = select_labels(&Vec::from_iter(keys.iter().map(|key| (key.as_str(), "x")))).to_prometheus(&[]);
+    assert!(many.len() == 16 && many.contains_key("team"), "{many:?}");
+    assert_eq!(namespace_label(&["shop".to_owned(), "a\"b".to_owned()].into()), "shop,...");
 }

@@ -228,7 +228,13 @@ fn rule_71_hold_after_a_retry_is_reported_again() {
     sim.run_for(10);
     sim.submit_action(ActionKind::Retry);
     sim.run_for(10);
-    assert_eq!(sim.notifications.iter().filter(|sent| sent.reason == "GateInconclusive").count(), 2);
+    assert_eq!(
+        sim.notifications
+            .iter()
+            .filter(|sent| sent.event == rollout_core::NotificationEvent::OnHold && sent.reason == "GateInconclusive")
+            .count(),
+        2
+    );
 }
 
 #[test]

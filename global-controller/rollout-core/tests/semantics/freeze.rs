@@ -243,3 +243,27 @@ fn rule_77_freeze_that_has_ended_is_not_listed() {
     wait_a_day(&mut sim);
     assert_eq!(sim.status.policies, []);
 }
+
+#[test]
+fn rule_77_hotfix_that_meets_a_freeze_alerts_and_is_told_every_obstacle() {
+    let mut sim = Simulation::with_fleet(2, Spec::selecting("[{setWeight: 100}]"));
+    sim.set_policies([freeze(), policy("prod"), on_label("env", "elsewhere", policy("unrelated"))]);
+    sim.settle();
+    let commands = |sim: &Simulation| -> Vec<String> {
+        sim.summary().status.waiting_on.unwrap().next_steps.into_iter().filter_map(|step| step.command).collect()
+    };
+    let unfreeze = "kubectl clusterrollout unfreeze freeze --expedited-only";
+    assert_eq!(commands(&sim), [unfreeze, "kubectl clusterrollout expedite checkout --reason REASON"]);
+    assert_eq!(sim.firing_alerts(), [""; 0], "an ordinary release is meant to wait");
+
+    sim.apply_action(ActionKind::Expedite, "v2");
+    assert_eq!((sim.reason(), commands(&sim)), ("Frozen", vec![unfreeze.to_owned()]));
+    assert_eq!(sim.firing_alerts(), ["RolloutHeld run=1 reason=Frozen"]);
+    let message = &sim.notifications.last().unwrap().message;
+    assert!(message.contains(unfreeze) && message.contains("allowExpedite: true in RolloutPolicy prod."), "{message}");
+
+    sim.set_policies([freeze(), policy("prod")].map(|policy| Policy { allow_expedite: true, ..policy }));
+    sim.run_to_completion();
+    assert_runs(&sim, &["v2", "v2"]);
+    assert_eq!(sim.firing_alerts(), [""; 0]);
+}

@@ -52,10 +52,11 @@ fn assert_frame(sim: &Simulation, reason: &str, impact: &str, exposure: &str) ->
     waiting
 }
 
-/// Asserts that the status, the conditions and the alert have the same text, and that abort is its first step.
+/// Asserts that the status, the conditions and the alert have the same text, that abort is its first step, and that it pages.
 #[track_caller]
 fn assert_abort_is_first(sim: &Simulation, waiting: &WaitingOnStatus, alert: AlertKind) {
     assert_eq!(waiting.next_steps[0].command.as_deref(), Some(ABORT), "{waiting:?}");
+    assert_eq!(sim.alert(alert).labels["severity"], "critical");
     let start = format!("{} {}", waiting.message, waiting.next_steps[0]);
     for text in [sim.condition("Stalled").message, sim.alert(alert).description] {
         assert!(text.starts_with(&start), "{text}");
@@ -185,6 +186,7 @@ fn hold_before_the_first_update_affects_no_users() {
     let mut sim = rollout(STEPS, |_| Load::default());
     serve_until_hold(&mut sim, |_| Load::default());
     assert_frame(&sim, "NoRequestMetrics", "This revision affects no users.", "0 of 10 clusters");
+    assert_eq!(sim.alert(AlertKind::Held).labels["severity"], "warning");
     assert!(!sim.message().contains("abort"), "{}", sim.message());
 }
 

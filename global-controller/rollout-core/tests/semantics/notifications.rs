@@ -2,7 +2,7 @@
 
 use crds::ActionKind::{Abort, Rollback};
 use crds::Phase;
-use rollout_core::{MemberName, Timestamp};
+use rollout_core::{MemberName, NotificationEvent, Severity, Timestamp};
 
 use crate::simulation::Simulation;
 use crate::simulation::stages::{APPROVAL, staged};
@@ -10,10 +10,12 @@ use crate::simulation::stages::{APPROVAL, staged};
 /// Takes the notifications since the last call, each as its event, its stage or reason, and its run or 0.
 fn take(sim: &mut Simulation) -> Vec<String> {
     let lines = sim.notifications.drain(..).map(|found| {
+        let is_about_stage =
+            matches!(found.event, NotificationEvent::StageCompleted | NotificationEvent::ApprovalNeeded);
         format!(
             "{:?} {} {}",
             found.event,
-            found.stage.as_deref().unwrap_or(&found.reason),
+            found.stage.as_deref().filter(|_| is_about_stage).unwrap_or(&found.reason),
             found.run.map_or(0, |run| run.number.get())
         )
     });
@@ -40,6 +42,7 @@ fn rule_71_progress_is_reported_once_and_in_order() {
     sim.start_term();
     sim.auto_approve = true;
     sim.run_to_completion();
+    assert!(sim.notifications.iter().all(|found| found.stage.as_deref() == Some("eu")), "{:?}", sim.notifications);
     assert_eq!(take(&mut sim), ["StageCompleted eu 1", "Succeeded Succeeded 1"]);
     sim.apply_action(Rollback, "v2");
     assert_eq!(take(&mut sim), ["RolledBack RolledBackAfterSuccess 1"]);
@@ -57,11 +60,15 @@ fn rule_71_abort_and_revert_are_rollbacks_and_not_holds() {
 
 #[test]
 fn rule_71_failed_gate_is_reported_by_its_effect() {
-    for (rollback, expected) in [("{}", "RolledBack GateFailed 2"), ("{mode: Manual}", "OnHold GateFailed 2")] {
+    for (rollback, expected, severity) in [
+        ("{}", "RolledBack GateFailed 2", Severity::Warning),
+        ("{mode: Manual}", "OnHold GateFailed 2", Severity::Critical),
+    ] {
         let mut sim = soaking(rollback);
         sim.degrade("dev1");
         sim.run_for(60);
         assert!(sim.notifications[0].message.contains("cluster dev1"), "{:?}", sim.notifications);
+        assert_eq!((sim.notifications[0].stage.as_deref(), sim.notifications[0].severity), (Some("dev"), severity));
         assert_eq!(take(&mut sim), [expected]);
     }
 }
@@ -88,18 +95,35 @@ fn rule_71_hold_before_a_run_is_reported() {
 }
 
 #[test]
-fn rule_71_flapping_hold_is_reported_once() {
+fn rule_71_flapping_hold_is_reported_twice_and_its_end_once_it_lasts() {
+    const HOLD: &str = "OnHold MemberUnreachable 1";
+    const END: &str = "HoldEnded MemberUnreachable 1";
     let mut sim = Simulation::with_targets(&["m1", "m2"], "[{setWeight: 50, pause: 3600}]");
     sim.settle();
     sim.notifications.clear();
-    for (quiet_seconds, count) in [(0, 1), (599, 0), (599, 0), (600, 1)] {
+    for (quiet_seconds, expected) in [(0, &[HOLD, END][..]), (599, &[HOLD]), (599, &[]), (1, &[])] {
         sim.advance(quiet_seconds);
         sim.set_unreachable("m1");
         sim.settle();
         sim.set_reachability("m1", rollout_core::Reachability::Reachable);
         sim.settle();
-        assert_eq!(take(&mut sim), vec!["OnHold MemberUnreachable 1"; count]);
+        assert_eq!(take(&mut sim), expected);
     }
+    assert_eq!(sim.wake_at, Some(sim.now + crate::simulation::secs(600)));
+    sim.advance(600);
+    sim.settle();
+    assert_eq!(take(&mut sim), [END]);
+}
+
+#[test]
+fn rule_71_hold_that_an_abort_ends_is_not_reported_as_a_recovery() {
+    let mut sim = soaking("{mode: Manual}");
+    sim.degrade("dev1");
+    sim.run_for(60);
+    sim.notifications.clear();
+    sim.apply_action(Abort, "v3");
+    assert_eq!(sim.notifications[0].message, "The hold GateFailed has ended. The run was rejected.");
+    assert_eq!(take(&mut sim), ["HoldEnded GateFailed 2", "RolledBack Aborted 2"]);
 }
 
 #[test]

@@ -161,3 +161,37 @@ fn rule_72_templates_of_the_strategy_are_pinned_with_it() {
     sim.settle();
     assert_eq!((sim.reason(), &sim.state.run().cloned()), ("Soak", &before));
 }
+
+/// Replaces the strategy, and returns the preview of that edit.
+fn preview_edit(sim: &mut Simulation, fields: &str) -> crds::StrategyChange {
+    let old = sim.inputs();
+    sim.apply_strategy("standard", fields);
+    let new = sim.inputs();
+    rollout_core::preview_strategy(&sim.state, old.desired.rollout().unwrap(), new.desired.rollout().unwrap(), &new)
+}
+
+#[test]
+fn rule_72_preview_shows_the_changed_steps_and_a_new_hold() {
+    let mut sim = awaiting_approval();
+    let change = preview_edit(&mut sim, &standard().replace("soak: 30s", "soak: 5m"));
+    let added: Vec<_> = change.after.iter().filter(|line| !change.before.contains(line)).collect();
+    assert_eq!(added, ["step 1 in stage dev: updates cluster dev1; soak 5m"]);
+    assert!(change.effect.starts_with("The run in progress keeps") && change.hold.is_none(), "{change:?}");
+
+    for (fields, reason) in [
+        ("canary: {steps: [{setWeight: 0}]}".to_owned(), "StrategyInvalid"),
+        (stages(&[("qa", "soak: 1s")]), "StageEmpty"),
+    ] {
+        assert_eq!(preview_edit(&mut sim, &fields).hold.unwrap().reason.as_str(), reason);
+    }
+}
+
+#[test]
+fn rule_72_edit_replaces_a_run_that_holds_before_its_first_update_as_previewed() {
+    let mut sim = referencing("dev1", &stages(&[("qa", "soak: 1s"), ("dev", "soak: 1s")]));
+    sim.assert_ends("StageEmpty", "v1");
+    let change = preview_edit(&mut sim, AT_ONCE);
+    assert!(change.effect.starts_with("A new run replaces run 1") && change.hold.is_none(), "{change:?}");
+    sim.assert_ends("done", "v2");
+    assert_eq!(sim.status.run, 2);
+}

@@ -25,6 +25,7 @@ pub struct Hub {
     pub dependencies: Dependencies,
     pub policies: Policies,
     pub provenance: Option<rollout_core::Provenance>,
+    pub labels: rollout_core::OwnerLabels,
 }
 
 impl Hub {
@@ -41,6 +42,7 @@ impl Hub {
             dependencies,
             policies,
             provenance,
+            labels,
         } = self;
         HubInfo {
             policies: policies.clone(),
@@ -55,6 +57,7 @@ impl Hub {
                 .as_ref()
                 .map(|(since, evidence)| HubRestore { since: *since, evidence: evidence.clone() }),
             scopes: Scopes::default(),
+            labels: labels.clone(),
             member: member.clone(),
         }
     }

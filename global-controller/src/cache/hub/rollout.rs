@@ -15,8 +15,8 @@ use crds::{
 };
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt as _};
 use rollout_core::{
-    Analysis, DesiredState, GateSettings, Problem, ProblemScope, Provenance, Rollout, RolloutName, SpecHash, Target,
-    resolve_references, validate_with_artifact,
+    Analysis, DesiredState, GateSettings, OwnerLabels, Problem, ProblemScope, Provenance, Rollout, RolloutName,
+    SpecHash, Target, resolve_references, validate_with_artifact,
 };
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::Instant;
@@ -325,6 +325,11 @@ impl HubRollout {
     /// every scope, so an author can neither use another tenant's share nor get more by creating more rollouts.
     pub fn tenant(&self) -> String {
         self.scopes().resources().next().map(|(resource, name)| format!("{resource}/{name}")).unwrap_or_default()
+    }
+
+    /// Returns the labels that alerts and notifications carry.
+    pub fn owner_labels(&self) -> OwnerLabels {
+        self.metadata.labels.as_ref().map(OwnerLabels::select).unwrap_or_default()
     }
 
     /// Returns the claim targets of [`Self::objects`].

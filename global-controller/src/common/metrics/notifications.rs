@@ -49,10 +49,13 @@ impl NotificationMetrics {
         self.dropped.get_or_create(&[("receiver", receiver.to_owned()), ("reason", reason.to_owned())]).inc_by(count);
     }
 
-    /// Exports zeros for a receiver, because `increase` misses the first drop otherwise.
+    /// Exports zeros for a receiver, because `increase` misses the first post or drop otherwise.
     pub fn add_receiver(&self, receiver: &str) {
         for reason in [DropReason::Expired, DropReason::Overflow, DropReason::Rejected] {
             self.record_drops(receiver, reason, 0);
+        }
+        for result in ["ok", "error"] {
+            drop(self.posts.get_or_create(&[("receiver", receiver.to_owned()), ("result", result.to_owned())]));
         }
     }
 

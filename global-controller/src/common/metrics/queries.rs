@@ -13,6 +13,20 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
+/// The results of a query to a configured source.
+const RESULTS: [&str; 10] = [
+    "ok",
+    "timeout",
+    "http",
+    "unreachable",
+    "bad_query",
+    "too_large",
+    "warning",
+    "invalid_response",
+    "busy",
+    "misconfigured",
+];
+
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct QueryLabels {
     source: String,
@@ -90,7 +104,9 @@ impl QueryMetrics {
 
     /// Exports the series of a new source before its first query.
     pub(crate) fn add_source(&self, source: &str) {
-        self.success_count(source);
+        for result in RESULTS {
+            drop(self.queries.get_or_create(&QueryLabels { source: source.to_owned(), result }));
+        }
         let labels = SourceLabels { source: source.to_owned() };
         drop(self.backlog_rounds.get_or_create(&labels));
         drop(self.backlog_age.get_or_create(&labels));

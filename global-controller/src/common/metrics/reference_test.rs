@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crds::ClusterScopeRolloutStatus;
-use rollout_core::{RunNumber, Timestamp};
+use rollout_core::{Alert, AlertKind, OwnerLabels, RunNumber, Severity, Timestamp};
 use serde_json::json;
 
 use super::*;
@@ -37,6 +37,24 @@ fn populated_metrics() -> Metrics {
         &status,
         Timestamp::from_secs(60),
     );
+    let owner = OwnerLabels::select(&[("team".to_owned(), "checkout".to_owned())].into());
+    metrics.rollouts.record_owner("checkout", &["shop".to_owned()].into(), &owner);
+    metrics.alerts.set_firing(&[Alert {
+        kind: AlertKind::Held,
+        severity: Severity::Warning,
+        labels: owner.to_prometheus(&[
+            ("alertname", "RolloutHeld"),
+            ("namespace", "shop"),
+            ("reason", "Drifted"),
+            ("rollout", "checkout"),
+            ("severity", "warning"),
+            ("stage", "prod"),
+        ]),
+        summary: String::new(),
+        description: String::new(),
+        since: Timestamp::EPOCH,
+        until: None,
+    }]);
     let run = |outcome| rollout_core::RunHistoryEntry {
         number: RunNumber::new(1),
         revision: crds::Revision("7a".into()),
@@ -53,6 +71,13 @@ fn populated_metrics() -> Metrics {
     metrics
 }
 
+/// Leaves out buckets, and the initial zeros of a family with several series, whose order is random.
+fn is_shown(line: &str) -> bool {
+    let is_zero = line.ends_with(" 0\n") || line.ends_with(" 0.0\n");
+    let is_initial = is_zero && (line.contains("outcome=") || line.contains("verdict="));
+    !is_initial && !line.contains("_bucket{")
+}
+
 #[test]
 fn metrics_match_the_reference_snapshot() {
     let metrics = populated_metrics();
@@ -64,7 +89,7 @@ fn metrics_match_the_reference_snapshot() {
         let help = descriptor.split('"').nth(2).unwrap();
         assert!(text.contains(help), "add a series to populated_metrics for the metric \"{help}\"");
     }
-    let actual: String = text.split_inclusive('\n').filter(|line| !line.contains("_bucket{")).collect();
+    let actual: String = text.split_inclusive('\n').filter(|line| is_shown(line)).collect();
     insta::with_settings!({
         snapshot_path => ".",
         prepend_module_to_snapshot => false,

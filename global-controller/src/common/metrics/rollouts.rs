@@ -16,13 +16,17 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Registry, Unit};
-use rollout_core::{RunHistoryEntry, TimeDelta, Timestamp};
+use rollout_core::{OwnerLabels, RunHistoryEntry, TimeDelta, Timestamp, namespace_label};
 
-/// Maximum number of rollouts with metrics. Each has about 50 series and 3 per stage, and further rollouts have none.
+use super::alerts::{SeriesLabels, to_series_labels};
+
+/// Maximum number of rollouts with metrics. Each has about 120 series and 3 per stage, and further rollouts have none.
 const MAX_ROLLOUTS: usize = 500;
 /// Histogram buckets in seconds, from a wave without pauses, through the one-hour SLO, to three days.
 const DURATION_BUCKETS: [f64; 12] =
     [10.0, 30.0, 60.0, 300.0, 900.0, 1800.0, 3600.0, 7200.0, 14400.0, 43200.0, 86400.0, 259_200.0];
+const OUTCOMES: [Phase; 3] = [Phase::Succeeded, Phase::RolledBack, Phase::Failed];
+const VERDICTS: [Verdict; 4] = [Verdict::Pass, Verdict::Fail, Verdict::Inconclusive, Verdict::NoData];
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct RolloutLabels {
@@ -57,6 +61,8 @@ pub(crate) struct RolloutMetrics {
 /// The part of a rollout's status that is exported as metrics.
 #[derive(Clone, Debug)]
 struct StatusMetrics {
+    /// The labels of the `rollout_labels` series.
+    owner: SeriesLabels,
     phase: Option<Phase>,
     counts: Counts,
     run: i64,
@@ -144,6 +150,9 @@ impl RolloutMetrics {
         if !statuses.contains_key(name) && statuses.len() >= MAX_ROLLOUTS {
             return;
         }
+        if !statuses.contains_key(name) {
+            self.export_zeros(name);
+        }
         let old = statuses.get(name).cloned().unwrap_or_else(|| StatusMetrics::from_status(before));
         let mut new = StatusMetrics::from_status(after);
         let seconds_since = |since: Timestamp| whole_seconds(now - since);
@@ -188,6 +197,7 @@ impl RolloutMetrics {
         if new.has_ended {
             new.step_started_at = None;
         }
+        new.owner = old.owner;
         new.earlier_runs = old.earlier_runs;
         if is_new_run && !old.has_ended {
             let earlier = EarlierRun {
@@ -200,6 +210,33 @@ impl RolloutMetrics {
         }
         new.earlier_runs.retain(|number, run| self.record_earlier_run(&labels(), *number, run, after, now));
         statuses.insert(name.to_owned(), new);
+    }
+
+    /// Creates the counters of a rollout, because `increase` misses the first event of a series that starts at 1.
+    fn export_zeros(&self, name: &str) {
+        for durations in [&self.wave_durations, &self.time_to_first_member, &self.time_to_last_member] {
+            drop(durations.get_or_create(&RolloutLabels { rollout: name.to_owned() }));
+        }
+        for phase in OUTCOMES {
+            drop(
+                self.run_durations.get_or_create(&OutcomeLabels { rollout: name.to_owned(), outcome: phase.as_str() }),
+            );
+        }
+        for verdict in VERDICTS {
+            drop(
+                self.gate_verdicts
+                    .get_or_create(&VerdictLabels { rollout: name.to_owned(), verdict: verdict.as_str() }),
+            );
+        }
+    }
+
+    /// Records who owns a rollout that has a status.
+    pub fn record_owner(&self, name: &str, namespaces: &BTreeSet<String>, labels: &OwnerLabels) {
+        if let Some(status) = self.lock().get_mut(name) {
+            let own =
+                [("rollout", name), ("stage", status.stage.as_str()), ("namespace", &namespace_label(namespaces))];
+            status.owner = to_series_labels(labels.to_prometheus(&own));
+        }
     }
 
     /// Records the progress of an earlier run. Returns whether it is still in progress.
@@ -266,10 +303,10 @@ impl RolloutMetrics {
             self.wave_durations.remove(&labels);
             self.time_to_first_member.remove(&labels);
             self.time_to_last_member.remove(&labels);
-            for phase in [Phase::Succeeded, Phase::RolledBack, Phase::Failed] {
+            for phase in OUTCOMES {
                 self.run_durations.remove(&OutcomeLabels { rollout: rollout.clone(), outcome: phase.as_str() });
             }
-            for verdict in [Verdict::Pass, Verdict::Fail, Verdict::Inconclusive, Verdict::NoData] {
+            for verdict in VERDICTS {
                 self.gate_verdicts.remove(&VerdictLabels { rollout: rollout.clone(), verdict: verdict.as_str() });
             }
         }
@@ -292,6 +329,7 @@ impl StatusMetrics {
         let approvals = status.runs.iter().map(|run| &run.waiting_on).filter(|on| on.reason == Reason::Approval);
         let waits = status.waiting_on.iter().chain(approvals);
         let metrics = Self {
+            owner: SeriesLabels::new(),
             phase: status.phase,
             counts: status.counts,
             run: status.run,
@@ -363,6 +401,11 @@ impl Collector for RolloutMetrics {
         encode_gauge("run_started_timestamp", help, Some(&Unit::Seconds), &|status| {
             status.started_at.map(Timestamp::as_secs)
         })?;
+        let help = "1 for each rollout, with its stage, its namespaces and its labels";
+        let mut owners = encoder.encode_descriptor("rollout_labels", help, None, MetricType::Gauge)?;
+        for status in statuses.values().filter(|status| !status.owner.is_empty()) {
+            ConstGauge::new(1_i64).encode(owners.encode_family(&status.owner)?)?;
+        }
         let help = "1 for the rollout's current phase";
         let mut phases = encoder.encode_descriptor("phase", help, None, MetricType::Gauge)?;
         for (rollout, status) in statuses.iter() {
@@ -525,7 +568,20 @@ mod tests {
         let metrics = RolloutMetrics::default();
         let failed = status(&json!({"phase": "RolledBack", "finishedAt": "2026-01-01T00:10:00Z"}));
         metrics.record_status("checkout", &status(&json!({})), &failed, START + TimeDelta::from_secs(600));
-        assert!(!encode_metrics(&metrics).contains("first_member_seconds_count"));
+        assert!(encode_metrics(&metrics).contains(r#"first_member_seconds_count{rollout="checkout"} 0"#));
+    }
+
+    #[test]
+    fn counters_are_zero_before_the_first_rollback_and_the_first_verdict() {
+        let metrics = RolloutMetrics::default();
+        metrics.record_status("r", &status(&json!({})), &status(&json!({})), START);
+        let all = encode_metrics(&metrics);
+        for line in [
+            r#"run_duration_seconds_count{rollout="r",outcome="RolledBack"} 0"#,
+            r#"gates_total{rollout="r",verdict="Fail"} 0"#,
+        ] {
+            assert!(all.contains(line), "{line} not found in\n{all}");
+        }
     }
 
     #[test]

@@ -19,6 +19,8 @@ pub(crate) enum WriteKind {
     Problem,
     /// The member fetched a bundle. This writes nothing, but sends up to 4 MiB.
     Bundle,
+    /// A user sent a test to receivers. The budget belongs to the rollout's tenant instead of a member.
+    TestMessage,
 }
 
 impl WriteKind {
@@ -34,6 +36,8 @@ impl WriteKind {
             Self::Report => (Duration::from_millis(50), 4_000),
             // Allows a new member to fetch the bundles of all its rollouts.
             Self::Bundle => (Duration::from_secs(1), 200),
+            // Allows a few corrections of a receiver. People read these messages.
+            Self::TestMessage => (Duration::from_mins(5), 5),
         }
     }
 }

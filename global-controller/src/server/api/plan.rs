@@ -5,7 +5,9 @@ mod agents;
 mod diff;
 mod payloads;
 mod planner;
+mod resolution;
 mod stage_diff;
+mod strategy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -19,14 +21,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Json};
-use crds::{
-    FullPayload, ManifestBundle, Payload, PlanRequest, PlanResponse, Revision, RolloutAnalysisTemplate, Scopes,
-};
+use crds::{FullPayload, ManifestBundle, Payload, PlanRequest, PlanResponse, Revision, Scopes};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_core::{
-    AlertReadings, AnalysisTemplate, DesiredState, Evidence, FieldLimit, JsonSize, MemberName, PlanPreflight,
-    QueryTarget, Transition, preview, record_results, transitions,
+    AlertReadings, DesiredState, Evidence, FieldLimit, JsonSize, MemberName, PlanPreflight, QueryTarget, Transition,
+    preview, record_results, transitions,
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -35,6 +35,7 @@ use tokio::time::timeout;
 use self::agents::AgentCheck;
 use self::payloads::PayloadReader;
 use self::planner::Planner;
+use self::resolution::{read_applied, require_synced, resolve_with};
 use crate::analysis::{PLAN_TENANT, PartialResults, run_ready_requests};
 use crate::cache::Caches;
 use crate::cache::hub::HubRollout;
@@ -89,6 +90,11 @@ pub(super) fn route(context: &Context) -> MethodRouter<()> {
 /// Returns the route of a run's diff. It has its own limits, so that viewers cannot delay plans.
 pub(super) fn diff_route(context: &Context) -> MethodRouter<()> {
     get(stage_diff::get_diff).with_state(Planner::new(context))
+}
+
+/// Returns the route that previews a strategy. It has its own limits, because it plans many rollouts.
+pub(super) fn strategy_route(context: &Context) -> MethodRouter<()> {
+    post(strategy::post_preview).with_state(Planner::new(context))
 }
 
 async fn post_plan(
@@ -389,16 +395,14 @@ fn preview_rollout(
     bundle: Option<&ManifestBundle>,
 ) -> Result<Preview, ErrorResponse> {
     let PlanRequest { rollout: object, members: extra_members, templates, strategies, policies, diff } = request;
-    if !caches.hub.read().is_complete() || !caches.mirror.is_loaded() || !caches.mirror.read().is_consistent() {
-        let message = "this replica has not synced its hub cache and store mirror yet".to_owned();
-        return Err((StatusCode::SERVICE_UNAVAILABLE, message));
-    }
+    require_synced(caches)?;
     let mut members = caches.member_facts();
     members.extend(extra_members.iter().map(|member| (member.name_any().into(), caches.facts_of(member))));
     let mut agent_check = AgentCheck::new(&object.spec, bundle);
     let has_manifests = object.spec.workload.is_none();
     let uid = object.metadata.uid.clone().unwrap_or_default();
-    let object = resolve_with(caches, HubRollout::validate(object, bundle), &templates, &strategies);
+    let object = HubRollout::validate(object, bundle);
+    let object = resolve_with(caches, &object, &read_applied(&templates, &strategies)).unwrap_or(object);
     let rollout = match object.desired_with(&caches.settings.get().gates) {
         DesiredState::Present { rollout } => rollout,
         DesiredState::Invalid { problems, .. } => {
@@ -447,35 +451,6 @@ fn preview_policies(caches: &Caches, applied: &[crds::RolloutPolicy]) -> Result<
     let mut index = caches.hub.read().policies.clone();
     index.put(parsed);
     Ok(index.current().clone())
-}
-
-/// Resolves a rollout as for a new run, as if the `applied` templates and the `strategies` were on the hub.
-fn resolve_with(
-    caches: &Caches,
-    object: HubRollout,
-    applied: &[RolloutAnalysisTemplate],
-    strategies: &[crds::RolloutStrategy],
-) -> HubRollout {
-    let gates = &caches.settings.get().gates;
-    let inputs = caches.hub.read().templates.inputs(object.desired_with(gates), gates);
-    let Some(mut inputs) = inputs else { return object };
-    // An applied strategy can reference any template.
-    inputs.current.clone_from(&caches.hub.read().templates.current);
-    inputs.current.extend(strategies.iter().map(|strategy| {
-        let generation = strategy.metadata.generation.unwrap_or_default();
-        let json = serde_json::json!(strategy.spec);
-        let strategy = AnalysisTemplate::of_strategy(&strategy.name_any(), generation, &json.to_string());
-        (strategy.name.clone(), Arc::new(strategy))
-    }));
-    inputs.current.extend(applied.iter().map(read_template));
-    object.resolved(&inputs)
-}
-
-fn read_template(template: &RolloutAnalysisTemplate) -> (String, Arc<AnalysisTemplate>) {
-    let name = template.name_any();
-    let generation = template.metadata.generation.unwrap_or_default();
-    let json = serde_json::json!(template.spec).to_string();
-    (name.clone(), Arc::new(AnalysisTemplate::new(name, generation, &json)))
 }
 
 #[cfg(test)]

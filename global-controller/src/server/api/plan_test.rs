@@ -228,3 +228,27 @@ async fn agents_are_not_asked_about_another_tenants_workload() {
     }
     replica.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn strategy_preview_has_only_its_users_that_the_caller_may_see() {
+    let replica = TestReplica::with_records(Vec::new()).await;
+    for (name, strategy) in [("mine", "standard"), ("theirs", "standard"), ("unrelated", "fast")] {
+        let mut object = set(rollout(), "metadata", json!({"name": name, "uid": name}));
+        object["spec"].as_object_mut().unwrap().remove("rolloutStrategy");
+        replica.add_rollout(set(object, "spec.strategyRef", json!({"name": strategy})));
+    }
+    let body =
+        json!({"strategy": {"metadata": {"name": "standard"}, "spec": {"canary": {"steps": [{"setWeight": 100}]}}}});
+    let own = ["mine", "unrelated"].map(|name| (name.to_owned(), Some(name.to_owned())));
+    for (visibility, expected) in
+        [(super::Visibility::All, &["mine", "theirs"][..]), (super::Visibility::Only(Arc::new(own.into())), &["mine"])]
+    {
+        let routes = Router::new().route("/", super::strategy_route(&replica)).layer(Extension(visibility));
+        let preview: crds::StrategyPreview =
+            serde_json::from_value(TestRequest::post("/", &body).send(&routes).await.json()).unwrap();
+        assert_eq!(Vec::from_iter(preview.rollouts.iter().map(|change| change.name.as_str())), expected);
+        assert_eq!((preview.is_changed, preview.is_partial), (true, expected.len() == 1));
+        assert!(preview.rollouts[0].before.is_empty() && !preview.rollouts[0].after.is_empty(), "{preview:?}");
+    }
+    replica.close().await;
+}

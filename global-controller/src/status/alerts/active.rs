@@ -85,7 +85,7 @@ impl AlertCache {
     pub fn alerts(&self, extra_alerts: &[Alert], labels: &BTreeMap<String, String>) -> Vec<Alert> {
         let all = self.rollouts.values().flatten().chain(&self.deleted_rollout_alerts).chain(extra_alerts);
         let (mut firing, mut resolved): (Vec<&Alert>, Vec<&Alert>) = all.partition(|alert| alert.until.is_none());
-        firing.sort_by_key(|alert| (severity_rank(alert.kind), alert.since));
+        firing.sort_by_key(|alert| (alert.severity, alert.since));
         resolved.sort_by_key(|alert| Reverse(alert.until));
         resolved.truncate(MAX_RESOLVED);
         let omitted = firing.len().saturating_sub(MAX_FIRING);
@@ -93,7 +93,7 @@ impl AlertCache {
         let since = firing.iter().map(|alert| alert.since).min().unwrap_or_default();
         let omitted = (omitted > 0).then(|| omitted_alerts_summary(omitted, since));
         let batch = firing.into_iter().chain(resolved).cloned().chain(omitted);
-        // A recreated rollout has the same labels as its predecessor, so a receiver treats both as one alert.
+        // A rollout whose records were lost and rebuilt raises the same alerts again, and a receiver treats each pair as one.
         let mut seen_labels = BTreeSet::new();
         let batch = batch.filter(|alert| seen_labels.insert(alert.labels.clone()));
         batch
@@ -105,19 +105,12 @@ impl AlertCache {
     }
 }
 
-fn severity_rank(kind: AlertKind) -> u8 {
-    match kind.severity() {
-        Severity::Critical => 0,
-        Severity::Warning => 1,
-        Severity::Info => 2,
-    }
-}
-
 /// Returns the alert that summarizes omitted alerts. It expires once it is no longer resent.
 fn omitted_alerts_summary(omitted: usize, since: Timestamp) -> Alert {
     let labels = [("alertname", OMITTED_ALERT_NAME), ("severity", Severity::Warning.as_str())];
     Alert {
         kind: AlertKind::Held,
+        severity: Severity::Warning,
         labels: labels.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
         summary: "Too many rollout alerts to send individually".to_owned(),
         description: format!("{omitted} alerts were omitted; only the {MAX_FIRING} most severe are sent."),
@@ -134,7 +127,8 @@ mod tests {
         let labels = [("alertname".to_owned(), kind.name().to_owned()), ("rollout".to_owned(), format!("r{number}"))];
         let summary = String::new();
         let description = String::new();
-        Alert { kind, labels: labels.into(), summary, description, since: Timestamp::from_millis(1), until }
+        let severity = if kind == AlertKind::ApprovalWaiting { Severity::Info } else { Severity::Warning };
+        Alert { kind, severity, labels: labels.into(), summary, description, since: Timestamp::from_millis(1), until }
     }
 
     #[test]

@@ -68,7 +68,7 @@ impl Outbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rollout_core::AlertKind;
+    use rollout_core::{AlertKind, Severity};
 
     const RESEND: Duration = Duration::from_secs(30);
 
@@ -76,8 +76,15 @@ mod tests {
         let summary = String::new();
         let description = String::new();
         let labels = [("alertname".to_owned(), "a".to_owned())].into();
-        let alert =
-            Alert { kind: AlertKind::Held, labels, summary, description, since: Timestamp::from_secs(1), until };
+        let alert = Alert {
+            kind: AlertKind::Held,
+            severity: Severity::Warning,
+            labels,
+            summary,
+            description,
+            since: Timestamp::from_secs(1),
+            until,
+        };
         AlertBatch { alerts: vec![alert], external_url: None, resend: RESEND }
     }
 

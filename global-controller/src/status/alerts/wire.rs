@@ -48,12 +48,13 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use rollout_core::AlertKind;
+    use rollout_core::{AlertKind, Severity};
 
     #[test]
     fn firing_alert_expires_and_resolved_alert_has_end_time() {
         let alert = |until| Alert {
             kind: AlertKind::Held,
+            severity: Severity::Warning,
             labels: [("alertname".to_owned(), "RolloutHeld".to_owned())].into(),
             summary: "Rollout checkout is on hold".to_owned(),
             description: String::new(),

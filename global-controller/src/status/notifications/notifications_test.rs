@@ -4,7 +4,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::post;
 use parking_lot::Mutex;
-use rollout_core::{Map, RolloutNotification, TimeDelta, Timestamp};
+use rollout_core::{Map, OwnerLabels, RolloutNotification, TimeDelta, Timestamp};
 use serde_json::{Value, json};
 
 use super::*;
@@ -30,7 +30,14 @@ fn record(uid: &str, number: usize, receivers: &[&str]) -> (String, OutboxRecord
     let (tenant, at) = (uid.chars().take(1).collect(), clock::now());
     (
         keys::outbox(uid, number as u64),
-        OutboxRecord { rollout: uid.to_owned(), uid: uid.to_owned(), tenant, at, entries },
+        OutboxRecord {
+            rollout: uid.to_owned(),
+            uid: uid.to_owned(),
+            tenant,
+            at,
+            labels: OwnerLabels::default(),
+            entries,
+        },
     )
 }
 
@@ -76,6 +83,47 @@ fn slack_message_cannot_mention_or_link() {
     assert_eq!((body.matches('<').count(), body.matches("@here").count()), (1, 1));
     let details = &serde_json::from_str::<Value>(&body).unwrap()["blocks"][1]["text"];
     assert_eq!((details["type"].as_str(), details["text"].as_str().unwrap().len()), (Some("plain_text"), 3000));
+}
+
+#[test]
+fn subscriber_to_holds_is_told_of_their_end() {
+    let ended = notification("HoldEnded", &["shop"], "");
+    assert!(slack("addressFile: /a, events: [OnHold]").accepts(&ended));
+    assert!(!slack("addressFile: /a, events: [Succeeded]").accepts(&ended));
+}
+
+#[test]
+fn slack_message_names_the_owner_and_links_the_commit_under_its_real_host() {
+    let hash = "1322830aa1322830aa1322830aa1322830aa1322";
+    for (commit, source, expected) in [
+        (
+            hash,
+            "https://github.com/acme/shop.git",
+            format!("<https://github.com/acme/shop/commit/{hash}|commit 1322830 on github.com>"),
+        ),
+        (
+            hash,
+            "https://git.example/c/1?a&b",
+            "<https://git.example/c/1?a&amp;b|commit 1322830 on git.example>".to_owned(),
+        ),
+        (
+            "<!here>",
+            "https://evil.example/|Approve> <!here",
+            "<https://evil.example/%7CApprove%3E%20%3C!here|commit --here- on evil.example>".to_owned(),
+        ),
+        (hash, "https://ci:hunter2@git.example/shop", "commit 1322830".to_owned()),
+    ] {
+        let (key, mut record) = record("a", 1, &["r"]);
+        record.labels = OwnerLabels::select(&[("team".to_owned(), "checkout".to_owned())].into());
+        let notification = &mut record.entries[0].notification;
+        notification.stage = Some("prod".into());
+        notification.origin = serde_json::from_value(json!({"commit": commit, "source": source})).unwrap();
+        let records = [(key, record)].into_iter().collect();
+        let body = wire::render(&pending(&records)[0], &slack("addressFile: /a")).body;
+        let context = &serde_json::from_str::<Value>(&body).unwrap()["blocks"][2]["elements"];
+        assert_eq!(context[0]["text"], "stage prod, namespace shop, team=checkout");
+        assert_eq!(context[1]["text"], expected);
+    }
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rollout_core::{Decision, Map, NotificationEvent, RolloutNotification, RolloutState, TimeDelta, Timestamp};
+use crds::RevisionInfo;
+use kube::ResourceExt as _;
+use rollout_core::{Decision, Map, RolloutNotification, RolloutState, TimeDelta, Timestamp};
 use store::Op;
 
 use crate::cache::SharedHub;
@@ -61,8 +63,9 @@ pub(crate) fn build_record(
     let object = hub.read().rollout_by_uid(&header.uid).cloned();
     let address = |mut notification: RolloutNotification| {
         // A hold can be about a spec that has no run, or that differs from the run.
-        if notification.event == NotificationEvent::OnHold {
-            notification.namespaces.extend(object.iter().flat_map(|object| object.scopes().namespaces.clone()));
+        if let Some(object) = object.as_ref().filter(|_| notification.event.is_about_hold()) {
+            notification.namespaces.extend(object.scopes().namespaces.clone());
+            notification.origin.get_or_insert_with(|| RevisionInfo::from_annotations(object.annotations()));
         }
         let accepting = receivers.iter().filter(|receiver| receiver.accepts(&notification));
         let receivers: BTreeSet<String> = accepting.map(|receiver| receiver.name.clone()).collect();
@@ -73,6 +76,7 @@ pub(crate) fn build_record(
     (!entries.is_empty()).then(|| OutboxRecord {
         rollout: header.name.to_string(),
         uid: header.uid.clone(),
+        labels: object.as_ref().map(|object| object.owner_labels()).unwrap_or_default(),
         tenant: object.map(|object| object.tenant()).unwrap_or_default(),
         at: header.decided_at,
         entries,

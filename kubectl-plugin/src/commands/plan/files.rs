@@ -5,7 +5,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use crds::{ClusterScopeRollout, Manifest, MemberCluster, RolloutAnalysisTemplate, RolloutStrategy};
 use serde_json::Value;
 
@@ -36,22 +36,49 @@ pub(crate) struct AppliedObjects {
     pub errors: Vec<String>,
     /// Whether an object is the result of a dry run.
     pub has_dry_run: bool,
+    /// The objects of other API groups.
+    pub others: Vec<Manifest>,
 }
 
-/// Reads the files and dry-runs each object in this project's API group. Other objects are ignored.
-pub(crate) async fn dry_run_files(connection: &Connection, files: &Files) -> Result<AppliedObjects> {
-    read_files(connection, files, |_| true).await
-}
-
-/// Like [`dry_run_files`], but takes the objects that need no dry run as they are.
+/// Like [`read_previewed_files`], for files that must have a rollout.
 pub(crate) async fn read_files(
     connection: &Connection,
     files: &Files,
     needs_dry_run: impl Fn(&Manifest) -> bool,
 ) -> Result<AppliedObjects> {
+    let applied = read_any_files(connection, files, needs_dry_run).await?;
+    ensure!(
+        !applied.rollouts.is_empty() || !applied.errors.is_empty(),
+        describe_missing("ClusterScopeRollout", &applied)
+    );
+    Ok(applied)
+}
+
+/// Reads files with a rollout or a strategy, and dry-runs the objects in this project's API group that need it. Other
+/// objects are ignored.
+pub(crate) async fn read_previewed_files(
+    connection: &Connection,
+    files: &Files,
+    needs_dry_run: impl Fn(&Manifest) -> bool,
+) -> Result<AppliedObjects> {
+    let applied = read_any_files(connection, files, needs_dry_run).await?;
+    let is_empty = applied.rollouts.is_empty() && applied.strategies.is_empty() && applied.errors.is_empty();
+    ensure!(!is_empty, describe_missing("ClusterScopeRollout or RolloutStrategy", &applied));
+    Ok(applied)
+}
+
+fn describe_missing(kinds: &str, applied: &AppliedObjects) -> String {
+    format!("no {kinds} ({GROUP_PREFIX}v1alpha1) found in the input{}", format_other_objects(&applied.others))
+}
+
+async fn read_any_files(
+    connection: &Connection,
+    files: &Files,
+    needs_dry_run: impl Fn(&Manifest) -> bool,
+) -> Result<AppliedObjects> {
     let (objects, read_error) = read_objects(connection, files).await?;
-    let (rollout_objects, other_objects): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_in_rollout_group);
-    let mut applied = AppliedObjects { errors: read_error.into_iter().collect(), ..AppliedObjects::default() };
+    let (rollout_objects, others): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_in_rollout_group);
+    let mut applied = AppliedObjects { errors: read_error.into_iter().collect(), others, ..AppliedObjects::default() };
     for object in rollout_objects {
         applied.has_dry_run |= needs_dry_run(&object);
         let result =
@@ -74,12 +101,6 @@ pub(crate) async fn read_files(
             }
             _ => {}
         }
-    }
-    if applied.rollouts.is_empty() && applied.errors.is_empty() {
-        bail!(
-            "no ClusterScopeRollout ({GROUP_PREFIX}v1alpha1) found in the input{}",
-            format_other_objects(&other_objects)
-        );
     }
     Ok(applied)
 }
