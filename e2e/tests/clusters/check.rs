@@ -33,7 +33,7 @@ fn healthy_installation_passes_and_missing_permissions_do_not() {
         let expected = [
             "has series for 2 of 2",
             "agent certificates: current on 2 of 2",
-            "a hold would reach nobody",
+            "a hold would reach no receiver",
             "1 with warnings",
         ];
         wait_for_report(&plugin, &[], 0, &expected).await;

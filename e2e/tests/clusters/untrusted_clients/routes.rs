@@ -112,6 +112,7 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
             "/api/v1/decisions",
             "/api/v1/health",
             "/api/v1/sources",
+            "/api/v1/receivers",
             "/api/v1/images",
             "/api/v1/matrix",
             "/api/v1/runs",
@@ -123,6 +124,10 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
         // The run is no longer in progress.
         get("/api/v1/rollouts/{name}/runs/{run}/diff", [401, 401, 403, 404]),
         post("/api/v1/plan", json!({"rollout": rollout}), read_access),
+        post("/api/v1/plan/strategy", json!({"strategy": {"metadata": {"name": "s"}, "spec": {}}}), read_access),
+        // A test requires the deploy verb.
+        post("/api/v1/receivers/test", json!({}), [401, 401, 403, 403]),
+        post("/api/v1/rollouts/{name}/receivers/test", json!({}), [401, 401, 403, 403]),
         // The user may view rollouts, but the API server rejects the action.
         post("/api/v1/actions", action, [401, 401, 403, 422]),
         post("/api/v1/login", json!({"token": "{token}"}), [400, 401, 403, 204]),

@@ -1,4 +1,4 @@
-//! What tells receivers who owns a rollout: its namespaces and its labels.
+//! What identifies the owner of a rollout to receivers: its namespaces and its labels.
 
 use std::collections::{BTreeMap, BTreeSet};
 

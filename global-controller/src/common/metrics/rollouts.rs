@@ -233,8 +233,8 @@ impl RolloutMetrics {
     /// Records who owns a rollout that has a status.
     pub fn record_owner(&self, name: &str, namespaces: &BTreeSet<String>, labels: &OwnerLabels) {
         if let Some(status) = self.lock().get_mut(name) {
-            let own =
-                [("rollout", name), ("stage", status.stage.as_str()), ("namespace", &namespace_label(namespaces))];
+            let namespace = namespace_label(namespaces);
+            let own = [("rollout", name), ("stage", status.stage.as_str()), ("namespace", namespace.as_str())];
             status.owner = to_series_labels(labels.to_prometheus(&own));
         }
     }

@@ -10,13 +10,13 @@ const ADD_RECEIVER: &str = "Set alerts.alertmanagers in the rollout-hub chart, o
 
 pub(super) fn judge_coverage(HoldCoverage { alertmanagers, receivers, uncovered }: &HoldCoverage) -> Finding {
     let message = if alertmanagers + receivers == 0 {
-        "a hold would reach nobody".to_owned()
+        "a hold would reach no receiver".to_owned()
     } else if uncovered.is_empty() {
         let counts = format!("Alertmanagers: {alertmanagers}, receivers: {receivers}");
         return Verdict::Passed
             .of(CHECK, format!("every rollout's holds are sent ({counts}). To test that, add --notify"));
     } else {
-        format!("a hold of {} would reach nobody", format_names(uncovered))
+        format!("a hold of {} would reach no receiver", format_names(uncovered))
     };
     // The controller cannot tell whether a Prometheus has loaded the rules.
     Verdict::Warning
@@ -28,7 +28,7 @@ pub(super) fn judge_coverage(HoldCoverage { alertmanagers, receivers, uncovered 
 pub(super) fn judge_deliveries(deliveries: &[TestDelivery], rollout: Option<&str>) -> Vec<Finding> {
     if deliveries.is_empty() {
         let subject = rollout.map(|name| format!(" of {name}")).unwrap_or_default();
-        let message = format!("no test was sent, because a hold{subject} would reach nobody");
+        let message = format!("no test was sent, because a hold{subject} would reach no receiver");
         return vec![Verdict::Failed.of(CHECK, message).with_fix(ADD_RECEIVER)];
     }
     let judge = |TestDelivery { receiver, error }: &TestDelivery| match error {
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hold_or_test_that_reaches_nobody_does_not_pass() {
+    fn hold_or_test_that_reaches_no_receiver_does_not_pass() {
         let judge =
             |receivers, uncovered| judge_coverage(&HoldCoverage { alertmanagers: 0, receivers, uncovered }).verdict;
         assert_eq!(judge(0, Vec::new()), Verdict::Warning, "also before the first rollout");
