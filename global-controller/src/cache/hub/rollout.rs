@@ -15,8 +15,8 @@ use crds::{
 };
 use kube::api::{ObjectMeta, PartialObjectMeta, PartialObjectMetaExt as _};
 use rollout_core::{
-    Analysis, DesiredState, GateSettings, Problem, ProblemScope, Provenance, Rollout, RolloutName, SpecHash, Target,
-    resolve_references, validate_with_artifact,
+    Analysis, DesiredState, GateSettings, OwnerLabels, Problem, ProblemScope, Provenance, Rollout, RolloutName,
+    SpecHash, Target, resolve_references, validate_with_artifact,
 };
 use serde_json::value::{RawValue, to_raw_value};
 use tokio::time::Instant;
@@ -152,9 +152,10 @@ impl HubRollout {
     }
 
     fn from_parts(item: &RawObject, spec: impl Into<Arc<CachedSpec>>) -> Self {
-        let object = ObjectMeta { annotations: revision_annotations(item), ..item.identity() }.into_response_partial();
+        let labels = item.metadata.labels.clone();
+        let metadata = ObjectMeta { labels, annotations: revision_annotations(item), ..item.identity() };
         Self {
-            object,
+            object: metadata.into_response_partial(),
             status: item.status(),
             finalizers: item.finalizers,
             provenance: item.provenance.clone(),
@@ -329,6 +330,11 @@ impl HubRollout {
     /// every scope, so an author can neither use another tenant's share nor get more by creating more rollouts.
     pub fn tenant(&self) -> String {
         self.scopes().resources().next().map(|(resource, name)| format!("{resource}/{name}")).unwrap_or_default()
+    }
+
+    /// Returns the labels that alerts and notifications carry.
+    pub fn owner_labels(&self) -> OwnerLabels {
+        self.metadata.labels.as_ref().map(OwnerLabels::select).unwrap_or_default()
     }
 
     /// Returns the claim targets of [`Self::objects`].
