@@ -111,11 +111,20 @@ fn managed_fields_and_annotations_are_stripped() {
     for (metadata, keeps_labels) in [
         (MemberCluster::read(&item_with(&extra, &json!({}))).unwrap().metadata, true),
         (RolloutAction::read(&item_with(&extra, &action)).unwrap().metadata, false),
-        (HubRollout::read(&item_with(&extra, &rollout_spec("v2"))).unwrap().metadata.clone(), false),
+        (HubRollout::read(&item_with(&extra, &rollout_spec("v2"))).unwrap().metadata.clone(), true),
     ] {
         assert_eq!((metadata.managed_fields, metadata.annotations), (None, None));
         assert_eq!(metadata.labels.is_some(), keeps_labels);
     }
+}
+
+#[test]
+fn labels_of_a_rollout_change_without_another_validation() {
+    let item = |team| item_with(&json!({"labels": {"team": team}}), &rollout_spec("v2"));
+    let cached = HubRollout::read(&item("shop")).unwrap().validated();
+    let relabeled = cached.with_metadata_and_status(&item("pay")).unwrap();
+    assert_eq!([&cached, &relabeled].map(|rollout| rollout.labels()["team"].as_str()), ["shop", "pay"]);
+    assert_eq!(relabeled.unvalidated_since(), None);
 }
 
 #[test]

@@ -160,7 +160,7 @@ impl RawObject {
         self.metadata.deletion_timestamp.is_some() && finalizers.any(|name| name == "orphan")
     }
 
-    /// Returns the metadata without labels, annotations and finalizers, for kinds other than `MemberCluster`.
+    /// Returns the metadata without labels, annotations and finalizers.
     pub fn identity(&self) -> ObjectMeta {
         ObjectMeta { labels: None, annotations: None, finalizers: None, ..self.metadata.clone() }
     }

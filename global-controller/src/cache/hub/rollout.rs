@@ -152,9 +152,10 @@ impl HubRollout {
     }
 
     fn from_parts(item: &RawObject, spec: impl Into<Arc<CachedSpec>>) -> Self {
-        let object = ObjectMeta { annotations: revision_annotations(item), ..item.identity() }.into_response_partial();
+        let labels = item.metadata.labels.clone();
+        let metadata = ObjectMeta { labels, annotations: revision_annotations(item), ..item.identity() };
         Self {
-            object,
+            object: metadata.into_response_partial(),
             status: item.status(),
             finalizers: item.finalizers,
             provenance: item.provenance.clone(),
