@@ -48,6 +48,11 @@ use member_facts::FactsCache;
 /// Number of members that must report assignments unknown to the store before that counts as a store rewind.
 const REWIND_QUORUM: usize = 2;
 
+/// A cache is empty or partly loaded, so a missing object or record means nothing.
+#[derive(Debug, thiserror::Error)]
+#[error("this controller replica is still loading {0}; try again shortly")]
+pub(crate) struct NotSynced(&'static str);
+
 /// All caches of a replica. Take this only to compute snapshots, or to wire up tasks and routes.
 pub(crate) struct Caches {
     pub hub: Arc<SharedHub>,
@@ -85,6 +90,17 @@ impl Caches {
             incidents: Arc::new(incidents),
             deciding_since: AtomicI64::new(0),
         }
+    }
+
+    /// Checks that the hub was listed and that the mirror has the whole store.
+    pub fn check_synced(&self) -> Result<(), NotSynced> {
+        if !self.hub.read().is_complete() {
+            return Err(NotSynced("the objects of the hub"));
+        }
+        if !self.mirror.is_loaded() || !self.mirror.read().is_consistent() {
+            return Err(NotSynced("the store"));
+        }
+        Ok(())
     }
 
     /// Starts a term as leader. The hub cache may be stale, so the hub is relisted and rollouts do not advance until

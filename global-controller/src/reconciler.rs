@@ -34,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cache::bus::{DirtySet, Notification, Subscription};
 use crate::cache::changes::ChangeTracker;
+use crate::cache::hub::HUB_SYNC_TIMEOUT;
 use crate::cache::{Caches, SharedHub, SharedMirror, Snapshot, mirror};
 use crate::common::clock;
 use crate::common::logging::with_causes;
@@ -71,8 +72,6 @@ const DEBOUNCE_FACTOR: u32 = 8;
 const MAX_DEBOUNCE: Duration = Duration::from_millis(250);
 /// The bytes of decision records that the store retains in memory: for all rollouts together, and at most for one.
 const DECISION_BYTES: (usize, usize) = (16 * 1024 * 1024, 4 * 1024 * 1024);
-/// How long a new leader waits for fresh lists from the hub.
-const HUB_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Poll interval while the hub cache or the store mirror is incomplete.
 const CACHE_SYNC_POLL_INTERVAL: Duration = Duration::from_millis(100);
 

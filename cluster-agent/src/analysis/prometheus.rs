@@ -108,9 +108,12 @@ fn to_query_result(response: QueryOutput) -> QueryResult {
         QueryOutput::Vector(series) => QueryResult::Values(series.into_iter().map(|(_, value)| value).collect()),
         QueryOutput::Scalar(value) => QueryResult::Values(vec![value]),
         QueryOutput::Range(_) => QueryResult::Failed("the result is a range".to_owned()),
+        QueryOutput::Failed(failure) if failure.is_outage() => {
+            let reason = format!("the agent's Prometheus is unavailable: {failure}");
+            QueryResult::Unavailable(crds::shorten_message(&reason, MAX_MESSAGE_CHARS))
+        }
         QueryOutput::Failed(failure) => {
-            let reason = crds::shorten_message(&failure.to_string(), MAX_MESSAGE_CHARS);
-            if failure.is_outage() { QueryResult::Unavailable(reason) } else { QueryResult::Failed(reason) }
+            QueryResult::Failed(crds::shorten_message(&failure.to_string(), MAX_MESSAGE_CHARS))
         }
     }
 }
@@ -192,7 +195,7 @@ mod tests {
         );
         assert_eq!(
             to_query_result(QueryOutput::Failed(QueryFailure::Timeout)),
-            QueryResult::Unavailable("query timed out".to_owned())
+            QueryResult::Unavailable("the agent's Prometheus is unavailable: query timed out".to_owned())
         );
     }
 }

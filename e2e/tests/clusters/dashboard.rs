@@ -1,6 +1,8 @@
 //! Dashboard tests in a real Chromium, from an empty fleet to a finished rollout and a killed agent.
 
 mod holds;
+mod search;
+mod stale_data;
 mod verdicts;
 
 use std::time::Duration;
@@ -168,6 +170,11 @@ async fn url_keeps_the_view(browser: &Browser) {
     browser.page.refresh().await.unwrap();
     shows("rollout", 1, "prod-eu-west").await;
     assert_eq!(browser.run("return document.getElementById('search').value;").await.unwrap(), json!("eu-west"));
+}
+
+async fn show(browser: &Browser, fragment: &str, is_shown: &str) {
+    browser.run(&format!("location.hash = '#{fragment}';")).await.unwrap();
+    browser.wait_until(fragment, is_shown).await;
 }
 
 async fn click(browser: &Browser, selector: &str) {

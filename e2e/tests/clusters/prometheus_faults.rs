@@ -8,7 +8,7 @@ use crate::common::{apply, members_with, rollout, shared, wait_for_describe, wai
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use crds::{ClusterScopeRolloutStatus, Phase, Verdict};
 use e2e::playground::Playground;
@@ -21,7 +21,7 @@ const NEVER_ENOUGH: &str = "{interval: 5, minSamples: 1000}";
 
 /// Behavior of the proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ProxyMode {
+pub enum ProxyMode {
     Forward,
     Hang,
     Respond { status: u16, body: &'static str },
@@ -62,7 +62,7 @@ const CASES: [(ProxyMode, Verdict, &str); 8] = [
 ];
 
 #[derive(Clone)]
-struct Proxy {
+pub struct Proxy {
     mode: Arc<Mutex<ProxyMode>>,
     upstream: String,
     client: reqwest::Client,
@@ -70,26 +70,26 @@ struct Proxy {
 
 impl Proxy {
     /// Starts a proxy for `upstream` and returns it with its base URL.
-    async fn start(upstream: &str) -> (Self, String) {
+    pub async fn start(upstream: &str) -> (Self, String) {
         let client = reqwest::Client::builder().tls_certs_only([]).build().unwrap();
         let proxy = Self { mode: Arc::new(Mutex::new(ProxyMode::Forward)), upstream: upstream.to_owned(), client };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let router = Router::new().route("/api/v1/query", axum::routing::post(handle_query)).with_state(proxy.clone());
+        let router = Router::new().fallback(handle_query).with_state(proxy.clone());
         tokio::spawn(async move { axum::serve(listener, router).await });
         (proxy, url)
     }
 
-    fn set_mode(&self, mode: ProxyMode) {
+    pub fn set_mode(&self, mode: ProxyMode) {
         *self.mode.lock().unwrap() = mode;
     }
 }
 
-async fn handle_query(State(proxy): State<Proxy>, body: Bytes) -> Response {
+async fn handle_query(State(proxy): State<Proxy>, uri: Uri, body: Bytes) -> Response {
     let mode = *proxy.mode.lock().unwrap();
     match mode {
         ProxyMode::Forward => {
-            let request = proxy.client.post(format!("{}/api/v1/query", proxy.upstream)).body(body);
+            let request = proxy.client.post(format!("{}{uri}", proxy.upstream)).body(body);
             let request = request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
             let response = request.send().await.unwrap();
             let status = StatusCode::from_u16(response.status().as_u16()).unwrap();

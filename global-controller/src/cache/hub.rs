@@ -38,6 +38,8 @@ pub(crate) use watch::run as follow;
 /// Maximum time without contact before the cache is stale. A stale cache may miss a change that forbids the next step
 /// (rule 40).
 const STALE_AFTER: Duration = Duration::from_secs(30);
+/// How long a new leader waits for fresh lists from the hub.
+pub(crate) const HUB_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of remembered deletions. Far more than can happen before the leader processes them.
 const MAX_DELETIONS: usize = 1024;
 
@@ -116,6 +118,11 @@ impl HubCache {
                     .term_started_at
                     .is_none_or(|started_at| contact.last_listed.is_some_and(|listed_at| listed_at >= started_at))
         })
+    }
+
+    /// Returns true while a new leader waits for its lists. The cache is not fresh then, although the hub may be reachable.
+    pub fn is_relisting(&self, now: Instant) -> bool {
+        self.term_started_at.is_some_and(|started_at| now < started_at + HUB_SYNC_TIMEOUT) && !self.is_fresh(now)
     }
 
     /// Returns the time at which the cache becomes stale without further contact.
@@ -297,6 +304,7 @@ mod tests {
         let mut cache = cache_with_contact(start, at(9));
         cache.begin_term(at(10));
         assert!(!cache.is_fresh(at(10)), "data from before the term may be stale");
+        assert_eq!([10, 15].map(|seconds| cache.is_relisting(at(seconds))), [true, false]);
         cache.rollouts_contact.last_listed = Some(at(11));
         cache.members_contact = ContactTimes { last_listed: Some(at(11)), last_seen: Some(at(11)) };
         assert!(!cache.is_fresh(at(11)), "the missing list may contain an abort");
@@ -305,6 +313,6 @@ mod tests {
         cache.strategies_contact = cache.actions_contact;
         assert!(!cache.is_fresh(at(11)), "the missing list may contain a freeze");
         cache.policies_contact = cache.actions_contact;
-        assert!(cache.is_fresh(at(12)));
+        assert!(cache.is_fresh(at(12)) && !cache.is_relisting(at(12)));
     }
 }

@@ -122,7 +122,8 @@ pub(crate) fn router(
         .layer(middleware::from_fn(buffer_body))
         .layer(middleware::from_fn_with_state(user_limits, limit_user))
         .layer(middleware::from_fn_with_state(body_limiters, select_limits))
-        .layer(middleware::from_fn_with_state(authenticator, login::authenticate));
+        .layer(middleware::from_fn_with_state(authenticator, login::authenticate))
+        .layer(middleware::from_fn_with_state(Arc::clone(caches), guard::require_synced));
     let routes = match access {
         DashboardAccess::Loopback => routes.layer(middleware::from_fn(guard::check_host)),
         DashboardAccess::Token => routes,

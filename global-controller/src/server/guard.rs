@@ -1,4 +1,4 @@
-//! Middleware that validates the `Host` header, checks the format of the store, and counts rejected requests.
+//! Middleware that validates the `Host` header, checks the caches and the format of the store, and counts rejected requests.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::error::ApiError;
-use crate::cache::SharedMirror;
+use crate::cache::{Caches, SharedMirror};
 use crate::common::metrics::{Metrics, ResponseLabels};
 
 /// Status codes that count as rejections.
@@ -22,6 +22,10 @@ const REJECTION_STATUSES: [StatusCode; 7] = [
     StatusCode::UNPROCESSABLE_ENTITY,
     StatusCode::TOO_MANY_REQUESTS,
 ];
+
+/// The routes under `/api/v1/` that must work on a replica that cannot sync. An action goes straight to the hub, and `health`
+/// says what is wrong with the store.
+const UNCACHED_ROUTES: [&str; 5] = ["login", "me", "leader", "actions", "health"];
 
 /// Counts the rejected requests of a listener.
 pub(crate) async fn count_rejections(
@@ -45,6 +49,19 @@ pub(crate) async fn require_supported_format(
 ) -> Result<Response, ApiError> {
     mirror.read().check_format().map_err(|newer| ApiError::Unavailable(newer.to_string()))?;
     Ok(next.run(request).await)
+}
+
+/// Rejects API requests until the caches are synced, because an empty cache would read as an empty fleet.
+///
+/// This must precede authentication, which finds no visible rollout in an empty cache and would deny the request.
+pub(crate) async fn require_synced(State(caches): State<Arc<Caches>>, request: Request, next: Next) -> Response {
+    let route = request.uri().path().strip_prefix("/api/v1/");
+    if route.is_some_and(|route| !UNCACHED_ROUTES.contains(&route))
+        && let Err(error) = caches.check_synced()
+    {
+        return (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], error.to_string()).into_response();
+    }
+    next.run(request).await
 }
 
 /// Rejects requests whose `Host` is not loopback.

@@ -45,6 +45,8 @@ use pages::NotFound;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum interval between `time` events, which let a client distinguish a busy controller from a dead one.
 const TIME_EVENT_INTERVAL: Duration = Duration::from_millis(1_500);
+/// Interval at which caches that are loading are checked.
+const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Computing pages takes at most one part in this many of one thread's time.
 const TIME_SHARE: u32 = 5;
 /// Computation time that is available without a delay after a quiet period. Enough for the first view of a large fleet.
@@ -128,7 +130,7 @@ impl DashboardView {
     /// Returns a `page` event now and whenever the page changes, with `time` events in between. A slow client skips
     /// versions of the page.
     pub fn watch(self: Arc<Self>, request: PageRequest, user: String) -> impl Stream<Item = Update> {
-        let feed = self.feed(request, user);
+        let feed = self.feed(request, user.clone());
         let mut receiver = Feed::clone(&feed);
         if receiver.borrow().is_some() {
             receiver.mark_changed();
@@ -140,7 +142,7 @@ impl DashboardView {
         });
         let mut sent = None;
         frames.flat_map(move |frame| {
-            let time = self.time_event(frame.as_ref());
+            let time = self.time_event(frame.as_ref(), &user);
             let page = frame.map(|frame| frame.update);
             let page = page.filter(|page| sent.replace(page.uncompressed()) != Some(page.uncompressed()));
             futures::stream::iter(std::iter::once(time).chain(page))
@@ -171,7 +173,12 @@ impl DashboardView {
             let previous = sender.borrow().clone();
             let request = request.clone();
             let priority = if previous.is_some() { Priority::Refresh } else { Priority::FirstView };
-            let frame = self.compute(priority, user, move |index| next_frame(index, &request, previous)).await;
+            let last_check = previous.as_ref().map(|frame| frame.checked_at);
+            let mut frame = self.compute(priority, user, move |index| next_frame(index, &request, previous)).await;
+            // Without a leader's changes the mirror may be out of date, so watchers see their page age.
+            if !self.leadership.borrow().follows_leader() {
+                frame.checked_at = last_check.unwrap_or(frame.checked_at);
+            }
             sender.send_replace(Some(frame));
             tokio::time::sleep(REFRESH_INTERVAL).await;
         }
@@ -182,31 +189,45 @@ impl DashboardView {
         &self,
         priority: Priority,
         user: &str,
-        job: impl FnOnce(&mut Index) -> T + Send + 'static,
+        job: impl FnOnce(&mut Index) -> T + Clone + Send + 'static,
     ) -> T {
         // The semaphores are never closed.
         let _turn = self.turns.get(&(priority, user.to_owned())).acquire_owned().await;
         let _refresh = if priority == Priority::Refresh { self.refreshes.acquire().await.ok() } else { None };
-        let mut worker = Arc::clone(&self.worker).lock_owned().await;
-        let delay = worker.1.delay(Instant::now());
-        if !delay.is_zero() {
-            tokio::time::sleep(delay).await;
+        loop {
+            let mut worker = Arc::clone(&self.worker).lock_owned().await;
+            let delay = worker.1.delay(Instant::now());
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
+            // Watchers see their page age meanwhile.
+            while !self.has_current_caches() {
+                tokio::time::sleep(SYNC_POLL_INTERVAL).await;
+            }
+            let job = job.clone();
+            let result = run_blocking(move || {
+                let (index, budget) = &mut *worker;
+                let started = Instant::now();
+                index.apply_changes();
+                let result = job(index);
+                budget.charge(started, started.elapsed());
+                result
+            });
+            let result = result.await;
+            // A reload or an election may have begun during the job.
+            if self.has_current_caches() {
+                return result;
+            }
         }
-        // A reloading mirror has no assignments or reports. Watchers see their page age meanwhile.
-        self.caches.mirror.wait_until_consistent().await;
-        run_blocking(move || {
-            let (index, budget) = &mut *worker;
-            let started = Instant::now();
-            index.apply_changes();
-            let result = job(index);
-            budget.charge(started, started.elapsed());
-            result
-        })
-        .await
+    }
+
+    /// A reloading mirror has no assignments or reports. Until a new leader has listed the hub, every run would seem held.
+    fn has_current_caches(&self) -> bool {
+        self.caches.check_synced().is_ok() && !self.caches.hub.read().is_relisting(Instant::now())
     }
 
     /// Returns the values that change constantly. They are kept out of pages, so that a heartbeat changes no page.
-    fn time_event(&self, frame: Option<&Frame>) -> Update {
+    fn time_event(&self, frame: Option<&Frame>, user: &str) -> Update {
         let policies = self.caches.hub.read().policies.current().clone();
         let settings = self.caches.settings.get();
         let prometheus_urls: BTreeMap<_, _> =
@@ -215,6 +236,7 @@ impl DashboardView {
             "freezes": freezes::active_freezes(&policies, clock::now()),
             "now": clock::now(),
             "fleet": self.fleet,
+            "user": user,
             "leader": self.leader(),
             "prometheusUrls": prometheus_urls,
             "pageAgeMillis": frame.map(|frame| clock::millis(frame.checked_at.elapsed())),

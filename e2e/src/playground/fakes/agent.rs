@@ -11,7 +11,8 @@ use std::time::Duration;
 use anyhow::Result;
 use crds::{
     AGENT_API_LEVEL, AgentInfo, AssignmentEvent, BINDING_HEADER, BindRequest, Binding, BundleRequest, Heartbeat,
-    Heartbeats, Manifest, ManifestBundle, RegisterRequest, Reports, RolloutAssignmentSpec, short_sha256,
+    Heartbeats, Manifest, ManifestBundle, MemberQuery, MemberQueryResponse, ProviderQuery, QueryResult,
+    RegisterRequest, Reports, RolloutAssignmentSpec, Verdict, short_sha256,
 };
 use mtls::Dialer;
 use parking_lot::Mutex;
@@ -184,11 +185,22 @@ impl FakeAgent {
                     }
                     AssignmentEvent::Ack => self.acknowledged.notify_waiters(),
                     AssignmentEvent::Confirmed => self.is_confirmed.store(true, Ordering::Relaxed),
-                    AssignmentEvent::Synced | AssignmentEvent::Query(_) => {}
+                    AssignmentEvent::Query(query) => self.answer_image_lookup(query).await?,
+                    AssignmentEvent::Synced => {}
                 }
             }
             buffer.drain(..=end);
         }
+        Ok(())
+    }
+
+    /// Names the images of a workload that no run has reached. A fake answers no other query.
+    async fn answer_image_lookup(&self, MemberQuery { id, queries, .. }: MemberQuery) -> Result<()> {
+        let [ProviderQuery::Images(workload)] = queries.as_slice() else { return Ok(()) };
+        let images = serde_json::to_string(&self.cluster.lock().images_of(&workload.name))?;
+        let results = vec![QueryResult::Finished(Verdict::Pass, images)];
+        // The leader asks again if the answer is lost.
+        let _ = self.post("/v1/samples", &MemberQueryResponse { member: self.member.clone(), id, results }).await;
         Ok(())
     }
 

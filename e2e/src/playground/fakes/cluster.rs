@@ -250,6 +250,13 @@ impl FakeCluster {
         self.ready_at.values().min().copied()
     }
 
+    /// Returns the images of a workload by container.
+    pub fn images_of(&self, name: &str) -> BTreeMap<String, String> {
+        let known = self.workloads.values().find(|one| one.spec.workload.as_ref().is_some_and(|own| own.name == name));
+        let initial = || [("app".to_owned(), samples::image(name, INITIAL_VERSION))].into();
+        known.map_or_else(initial, |workload| workload.content.images.clone())
+    }
+
     pub fn pending_reports(&self, limit: usize) -> Vec<Report> {
         let workloads = self.unreported.iter().take(limit).filter_map(|name| self.workloads.get(name));
         workloads.map(|workload| Report::new(&workload.spec, workload.status())).collect()

@@ -4,7 +4,7 @@ use crds::WorkloadKind;
 use e2e::harness::TestDir;
 use e2e::playground::{Options, Playground, samples};
 
-use super::{click, confirm_action};
+use super::{click, confirm_action, show};
 use crate::common::browser::{Browser, Theme};
 use crate::common::{
     V1, apply, member_kubectl, members_with, rollout, rollout_of, start_fleet, stop_fleet, wait_for_phase,
@@ -83,9 +83,4 @@ async fn release_services(playground: &Playground) {
     apply(playground, &rollout("checkout", &targets, &samples::image("checkout", "v2-l200"), README_STEPS)).await;
     wait_for_reason(playground, "ledger", "Approval").await;
     wait_for_status(playground, "cart", "to reach step 3", |status| status.step == 3).await;
-}
-
-async fn show(browser: &Browser, fragment: &str, is_shown: &str) {
-    browser.run(&format!("location.hash = '#{fragment}';")).await.unwrap();
-    browser.wait_until(fragment, is_shown).await;
 }

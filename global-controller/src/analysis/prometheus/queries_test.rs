@@ -30,7 +30,7 @@ async fn query_member_values(prometheus: &FakePrometheus, members: usize) -> Vec
     let queries: Vec<Query> = member_names(members).iter().map(|name| query(name)).collect();
     let input: Vec<_> =
         queries.iter().map(|query| SourceQuery { source: "central", tenant: "", query, at_millis: 1_000 }).collect();
-    let results = run_queries(&sources, &input).await.into_iter().map(to_query_result);
+    let results = run_queries(&sources, &input).await.into_iter().map(|output| to_query_result("central", output));
     results.map(|result| if let QueryResult::Values(values) = result { Some(values) } else { None }).collect()
 }
 

@@ -146,6 +146,32 @@ async fn no_data_is_served_and_no_body_is_read_before_login() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn replica_that_is_loading_serves_no_data_and_denies_no_team() {
+    let (replica, routes) = setup(AccessMode::Login, Vec::new()).await;
+    let cached =
+        ["rollouts", "rollouts?watch=true", "rollouts/r", "rollouts/r/history", "clusters", "images", "health"];
+    let assert_loading = async |subject: &str| {
+        for path in cached.into_iter().chain(STORE_PATHS) {
+            let user = if path == "health" { "ada" } else { "shop" };
+            api_request(path).bearer(user).send(&routes).await.assert_contains(503, subject);
+        }
+        for path in ["/", "/api/v1/me", "/api/v1/leader"] {
+            assert_eq!(TestRequest::get(path).send(&routes).await.status, 200, "{path}");
+        }
+    };
+    replica.caches.hub.update(|hub| {
+        *hub = crate::cache::hub::HubCache::default();
+        Vec::new()
+    });
+    assert_loading("loading the objects of the hub").await;
+    replica.add_rollout(rollout());
+    assert_eq!(api_request("rollouts").bearer("shop").send(&routes).await.json()["total"], 1);
+    replica.caches.mirror.release_for_reload();
+    assert_loading("loading the store").await;
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn request_that_bypasses_the_proxy_gets_nothing() {
     const HEADER: &str = "x-rollout-proxy-secret";
     const SECRET: &str = "0123456789abcdef0123456789abcdef";

@@ -159,7 +159,7 @@ impl Charts {
         Ok(json!({"rounds": judge_rounds(&rounds), "marks": marks}))
     }
 
-    /// Returns one entry per query. It has no `points` if the query failed.
+    /// Returns one entry per query. If the query failed, the entry has an `error` instead of `points`.
     async fn query_old_version(&self, key: &Key) -> Value {
         let queries = self.caches.catch_panic(&key.uid, || {
             let snapshot = self.caches.snapshot(&key.uid, &self.caches.member_facts());
@@ -175,8 +175,12 @@ impl Charts {
             let range = Some(QueryRange { start_millis: start.as_millis(), step_seconds });
             let request = QueryRequest { query: &text, at_millis: end.as_millis(), range };
             let mut entry = json!({"metric": metric, "unit": unit, "period": period, "cluster": cluster, "windowSeconds": window_seconds});
-            if let QueryOutput::Range(points) = self.sources.query_for_chart(&source, request, deadline).await {
-                entry["points"] = json!(points);
+            match self.sources.query_for_chart(&source, request, deadline).await {
+                QueryOutput::Range(points) => entry["points"] = json!(points),
+                QueryOutput::Failed(failure) => {
+                    entry["error"] = json!(format!("Prometheus source '{source}': {failure}"))
+                }
+                QueryOutput::Vector(_) | QueryOutput::Scalar(_) => {}
             }
             ranges.push(entry);
         }

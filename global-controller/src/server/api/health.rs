@@ -61,13 +61,17 @@ pub(super) fn routes(context: &Context, identity: &Arc<Identity>) -> Router {
         .with_state(inspector)
 }
 
-async fn get_health(State(inspector): State<Inspector>) -> Json<ControllerHealth> {
+async fn get_health(State(inspector): State<Inspector>) -> Result<Json<ControllerHealth>, ErrorResponse> {
     let Inspector { replica_id, caches, store, identity, .. } = inspector;
     let (read, unwritable) = tokio::join!(timeout(STORE_TIMEOUT, store.get(keys::EPOCH)), store.unwritable_replicas());
     let store_error = match read {
         Ok(result) => result.err().map(|error| error.to_string()),
         Err(_) => Some(format!("a read timed out after {}s", STORE_TIMEOUT.as_secs())),
     };
+    // Empty caches would report no problem. An error of the store explains why they are empty.
+    if store_error.is_none() {
+        caches.check_synced().map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+    }
     let leader = store.leadership().borrow().leader.clone();
     let credentials = identity.credentials();
     let reported_certificate = |name: &MemberName| {
@@ -80,7 +84,7 @@ async fn get_health(State(inspector): State<Inspector>) -> Json<ControllerHealth
     };
     let unreadable = caches.mirror.read().count_unreadable();
     let unreadable_keys = caches.mirror.read().unreadable.iter().take(MAX_KEYS).map(|(key, _)| key.clone()).collect();
-    Json(ControllerHealth {
+    Ok(Json(ControllerHealth {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         replica: replica_id,
         leader,
@@ -97,7 +101,7 @@ async fn get_health(State(inspector): State<Inspector>) -> Json<ControllerHealth
         ca_not_after: credentials.and_then(|own| own.ca_expiry_seconds()),
         member_certificates: caches.member_facts().keys().filter_map(reported_certificate).collect(),
         privileged_namespaces: caches.member_facts().keys().filter_map(reported_namespaces).collect(),
-    })
+    }))
 }
 
 /// Queries every source. Like a preflight, this reveals data that only the controller's credentials can read.
@@ -109,9 +113,6 @@ async fn get_sources(
 ) -> Result<Json<Vec<SourceHealth>>, ErrorResponse> {
     if !is_local(client_address, &headers) {
         return Err((StatusCode::FORBIDDEN, "sources are only checked through a port-forward".to_owned()));
-    }
-    if !inspector.caches.hub.read().is_complete() {
-        return Err((StatusCode::SERVICE_UNAVAILABLE, "this replica has not synced its hub cache yet".to_owned()));
     }
     let gates = inspector.caches.settings.get().gates.clone();
     let checks = gates.sources.iter().map(|name| async {

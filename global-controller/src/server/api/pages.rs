@@ -6,9 +6,9 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, VARY};
 use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -24,6 +24,8 @@ use crate::server::view::{DashboardView, GZIP_HEADER, PageKind, PageQuery, PageR
 const MAX_STREAMS: usize = 500;
 /// The share of [`MAX_STREAMS`] that one user can take.
 const MAX_STREAMS_PER_USER: usize = 100;
+/// Maximum length of a parameter in an error.
+const MAX_QUOTED_CHARS: usize = 80;
 
 /// State of the page routes.
 #[derive(Clone)]
@@ -76,9 +78,9 @@ async fn serve(streams: EventStreams, kind: PageKind, mut parts: Parts) -> Respo
     let Some(visibility) = parts.extensions.remove::<Visibility>() else {
         return StatusCode::UNAUTHORIZED.into_response();
     };
-    let request = match Query::<PageQuery>::try_from_uri(&parts.uri) {
-        Ok(Query(query)) => PageRequest { kind, query, visibility },
-        Err(rejection) => return rejection.into_response(),
+    let request = match parse_query(&parts.uri) {
+        Ok(query) => PageRequest { kind, query, visibility },
+        Err(message) => return (StatusCode::BAD_REQUEST, message).into_response(),
     };
     let user = parts.extensions.get().map(|Username(user)| &**user);
     if request.query.watch {
@@ -86,6 +88,19 @@ async fn serve(streams: EventStreams, kind: PageKind, mut parts: Parts) -> Respo
     }
     let page = streams.view.get(request, user.unwrap_or_default()).await;
     page.map(Json).map_err(|error| (StatusCode::NOT_FOUND, error.to_string())).into_response()
+}
+
+/// Parses the query of a page. The error quotes the parameter that is to blame, because it comes from a link that a user wrote.
+fn parse_query(uri: &Uri) -> Result<PageQuery, String> {
+    if let Ok(Query(query)) = Query::try_from_uri(uri) {
+        return Ok(query);
+    }
+    let is_valid =
+        |pair: &str| format!("/?{pair}").parse().is_ok_and(|uri| Query::<PageQuery>::try_from_uri(&uri).is_ok());
+    match uri.query().unwrap_or_default().split('&').find(|pair| !is_valid(pair)) {
+        Some(pair) => Err(format!("\"{}\" is not a valid filter", crds::truncate_middle(pair, MAX_QUOTED_CHARS))),
+        None => Err("a filter is given more than once".to_owned()),
+    }
 }
 
 /// Serves one event stream until the user's session ends.

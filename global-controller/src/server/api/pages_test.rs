@@ -7,12 +7,14 @@ use flate2::read::GzDecoder;
 use tokio::sync::watch;
 
 use super::*;
-use crate::testing::environment::caches;
+use crate::testing::environment::{caches, commit};
 
 const FIRST_EVENT: &[u8] = b"event: time\n";
 
 fn streams() -> EventStreams {
-    EventStreams::new(DashboardView::new(caches(&[]), watch::Sender::default().subscribe(), "fleet".to_owned()))
+    let caches = caches(&[]);
+    commit(&caches, Vec::new());
+    EventStreams::new(DashboardView::new(caches, watch::Sender::default().subscribe(), "fleet".to_owned()))
 }
 
 async fn open_stream(streams: &EventStreams, encodings: &str) -> Response {
@@ -60,4 +62,15 @@ async fn one_user_cannot_take_every_stream() {
     assert_eq!([open_as("eve").await.status(), open_as("ada").await.status()], [429, 200]);
     drop(open_responses);
     assert_eq!(open_as("eve").await.status(), 200);
+}
+
+#[test]
+fn invalid_filter_is_quoted() {
+    for (query, expected) in [
+        ("search=a&state=failed", "\"state=failed\" is not a valid filter"),
+        ("offset=-1&sort=name", "\"offset=-1\" is not a valid filter"),
+        ("sort=name&sort=state", "a filter is given more than once"),
+    ] {
+        assert_eq!(parse_query(&format!("/?{query}").parse().unwrap()).unwrap_err(), expected);
+    }
 }

@@ -389,10 +389,7 @@ fn preview_rollout(
     bundle: Option<&ManifestBundle>,
 ) -> Result<Preview, ErrorResponse> {
     let PlanRequest { rollout: object, members: extra_members, templates, strategies, policies, diff } = request;
-    if !caches.hub.read().is_complete() || !caches.mirror.is_loaded() || !caches.mirror.read().is_consistent() {
-        let message = "this replica has not synced its hub cache and store mirror yet".to_owned();
-        return Err((StatusCode::SERVICE_UNAVAILABLE, message));
-    }
+    caches.check_synced().map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
     let mut members = caches.member_facts();
     members.extend(extra_members.iter().map(|member| (member.name_any().into(), caches.facts_of(member))));
     let mut agent_check = AgentCheck::new(&object.spec, bundle);

@@ -3,7 +3,7 @@
 /** The charting library in `vendor`. */
 declare const uPlot: {
   new (options: object, data: number[][], parent: HTMLElement): { destroy(): void };
-  join(tables: number[][][]): number[][];
+  join(tables: number[][][], nullModes: number[][]): number[][];
 };
 
 /** A message: strings, and times in milliseconds. See `view/text.rs`. */
@@ -68,6 +68,7 @@ interface ElementsById {
   "action-reason": HTMLTextAreaElement;
   back: HTMLAnchorElement;
   "changes-since": HTMLSelectElement;
+  "clear-filters": HTMLAnchorElement;
   columns: HTMLSelectElement;
   history: HTMLDetailsElement;
   namespace: HTMLSelectElement;

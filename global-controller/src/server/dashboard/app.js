@@ -18,6 +18,7 @@ import {
   setText,
   setTooltip,
   targetOf,
+  viewLink,
 } from "./common.js";
 import { drawHistory } from "./history.js";
 import { drawPage } from "./pages.js";
@@ -50,6 +51,8 @@ function routeFromUrl() {
 function navigate() {
   const previous = route;
   route = routeFromUrl();
+  const { view = null, rollout = null, cluster = null } = currentView();
+  byId("clear-filters").href = viewLink({ view, rollout, cluster });
   clearTimeout(searchTimer);
   if (byId("search").value !== (route.query.search ?? "")) byId("search").value = route.query.search ?? "";
   for (const tab of document.querySelectorAll(".tabs a"))
@@ -92,11 +95,15 @@ function draw() {
   if (error?.status === 403 && !byId("login-note").textContent) setText(byId("login-note"), error.message);
   const problem = page?.error ?? error?.message;
   setNote(byId("page-note"), problem ? `Unable to load this page: ${problem}` : data ? "" : "Loading…");
+  byId("clear-filters").hidden = error?.status !== 400;
+  const isRejected = error?.status < 500;
+  if (isRejected) setText(byId("members-summary"), "unknown");
   drawHeader(data?.fleet);
-  drawFreezes(error?.status < 500 ? null : stream.time?.freezes);
+  drawFreezes(isRejected ? null : stream.time?.freezes);
   drawPage(route.page, route.page === "run" ? null : data);
   if (route.page === "run") drawEvidence();
   drawChanges(data?.cluster?.name);
+  drawHistory();
   setData(document.body, { connection: stream.connection, page: data ? route.page : "" });
   if (page && route.page !== "run") setData(document.body, { ready: true });
 }
@@ -148,8 +155,8 @@ function drawFreezes(freezes) {
   patch(byId("freezes"), ...banners);
 }
 
-function membersText({ total, unreachable, unknown }) {
-  const parts = [`${total}`];
+function membersText({ total, unreachable, unknown, restricted }) {
+  const parts = [restricted ? `${total} with your rollouts` : `${total}`];
   if (unreachable > 0) parts.push(`${unreachable} unreachable`);
   if (unknown > 0) parts.push(`${unknown} unknown`);
   if (total > 0 && unreachable + unknown === 0) parts.push("all reachable");
@@ -166,7 +173,8 @@ byId("columns").addEventListener("change", () => {
 byId("namespace").addEventListener("change", () => {
   location.hash = changedLink({ namespace: byId("namespace").value || null });
 });
-byId("login").addEventListener("submit", async (event) => (await logIn(event)) && navigate());
+// The reload drops everything that the previous user has loaded.
+byId("login").addEventListener("submit", async (event) => (await logIn(event)) && location.reload());
 byId("changes-since").addEventListener("change", () => {
   location.hash = changedLink({ since: byId("changes-since").value });
 });

@@ -15,6 +15,7 @@ const NOTES = {
 
 const selected = new Set();
 let listed = [];
+let scope = null;
 
 // Only the latest revision is rejected, so repeating a rollback never takes the one before it too.
 function planRollback(rollout) {
@@ -39,15 +40,16 @@ export function checkbox(name) {
     : "";
 }
 
-// Rows move when their state changes, and `patch` does not move a check mark with them. A row that leaves the list is deselected.
-export function drawSelection(names = listed) {
-  listed = names;
-  for (const name of selected) if (!listed.includes(name)) selected.delete(name);
+// Rows move when their state changes, and `patch` does not move a check mark with them. A new scope starts without a selection.
+export function drawSelection(names = listed, newScope = scope) {
+  if (newScope !== scope) selected.clear();
+  [listed, scope] = [names, newScope];
+  const shown = listed.filter((name) => selected.has(name)).length;
   /** @type {NodeListOf<HTMLInputElement>} */
   const boxes = document.querySelectorAll(".select");
-  for (const box of boxes) box.checked = box.name ? selected.has(box.name) : selected.size === listed.length;
+  for (const box of boxes) box.checked = box.name ? selected.has(box.name) : shown > 0 && shown === listed.length;
   byId("selection").hidden = selected.size === 0;
-  setText(byId("selection-count"), `${selected.size} selected`);
+  setText(byId("selection-count"), `${selected.size} selected${shown < selected.size ? `, ${selected.size - shown} not in this list` : ""}`);
 }
 
 // Each request is bound to the run and the revision that the dialog lists.
@@ -94,6 +96,7 @@ async function confirmAll(button, label) {
 
 byId("table").addEventListener("change", (event) => {
   const { name, checked } = /** @type {HTMLInputElement} */ (event.target);
+  if (!name && !checked) selected.clear();
   for (const one of name ? [name] : listed) selected[checked ? "add" : "delete"](one);
   drawSelection();
 });

@@ -20,6 +20,10 @@ import {
 const MIN_MARGIN_SECONDS = 150;
 // A stage whose last measurement is this much older than that of another is no longer being measured.
 const CURRENT_MILLIS = 120_000;
+// Two points are not connected if they are this many times further apart than usual. One late measurement is no gap.
+const GAP_FACTOR = 2.5;
+// uPlot's mode for `join` that extends a gap over the times that only other lines have.
+const NULL_EXPAND = 2;
 // By the `reason` of a mark. Any other mark is labeled with its step.
 const MARK_LABELS = { RollbackStarted: "rollback", MemberRetryPlanned: "cluster failed" };
 // Maximum number of members listed per row of the table.
@@ -195,6 +199,7 @@ function fillPanel(panel) {
     figure(`value tone-${tone}`, worstValue(point), run.version),
     old === undefined ? "" : figure("value old", old, old === afterward ? "after the rollback" : "before"),
   ];
+  const oldError = ranges.find(({ error }) => error)?.error;
   const isStale = run.isLive && Date.now() - point.at > CURRENT_MILLIS;
   patch(
     panel.caption,
@@ -207,6 +212,7 @@ function fillPanel(panel) {
       describeClusters(point),
       describeDips(points, point),
       ...(isStale ? [" · last measured ", relativeTime(point.at)] : []),
+      oldError ? ` · The old version is not shown: ${oldError}` : "",
     ),
   );
   setData(root, { tone, ranges: ranges.filter((range) => range.points?.length).map(({ period }) => period) });
@@ -218,9 +224,28 @@ function fillPanel(panel) {
   draw(panel);
 }
 
+// Adds a null between the [seconds, value] pairs that have a time without measurements between them.
+function markGaps(pairs) {
+  const distances = pairs.slice(1).map(([at], index) => at - pairs[index][0]);
+  const usual = distances.toSorted((left, right) => left - right)[(distances.length - 1) >> 1];
+  return pairs.flatMap((pair, index) =>
+    distances[index] > usual * GAP_FACTOR ? [pair, [pair[0] + distances[index] / 2, null]] : [pair],
+  );
+}
+
+// Returns the values between two gaps, which a line cannot show.
+function keepIsolated(pairs) {
+  const isGap = (index) => (pairs[index]?.[1] ?? null) === null;
+  return pairs.filter((_, index) => isGap(index - 1) && isGap(index + 1));
+}
+
+// Returns a series of dots without a line.
+const dots = (pairs, fill, size) => ({ pairs, stroke: fill, paths: () => null, points: { show: true, size, fill } });
+
 // For one window after a rollback, the average still includes the requests to the new version.
 function splitRanges(ranges) {
-  return ranges.flatMap(({ period, points: pairs = [], windowSeconds }) => {
+  return ranges.flatMap(({ period, points = [], windowSeconds }) => {
+    const pairs = markGaps(points);
     if (period !== "after") return [{ period, pairs }];
     const mixedUntil = pairs[0]?.[0] + windowSeconds;
     return [
@@ -281,7 +306,7 @@ function listLines({ points, point, ranges, marks, tone, unit }) {
     class: "series-old",
   });
   for (const own of byStage(points)) {
-    const pairsOf = (read) => own.map((one) => [one.at / 1000, read(one) ?? null]);
+    const pairsOf = (read) => markGaps(own.map((one) => [one.at / 1000, read(one) ?? null]));
     const isMain = own[0].stage === point.stage;
     // `spread` is [lowest, median, highest].
     if (isMain && own.some(({ spread }) => spread?.[0] !== spread?.[2])) {
@@ -303,15 +328,10 @@ function listLines({ points, point, ranges, marks, tone, unit }) {
       label: `${own[0].stage ? `new in ${own[0].stage}` : "new"}${own.some(({ clusters }) => clusters > 1) ? ", worst cluster" : ""}`,
       ...style,
     });
+    lines.push(dots(keepIsolated(pairsOf(worstValue)), style.stroke, 5));
     // A failure stays visible after the line has turned green again.
-    const fill = color("risk");
-    if (tone !== "bad")
-      lines.push({
-        pairs: pairsOf((one) => (one.atRisk > 0 ? worstValue(one) : null)),
-        stroke: fill,
-        paths: () => null,
-        points: { show: true, size: 10, fill },
-      });
+    const failures = pairsOf((one) => (one.atRisk > 0 ? worstValue(one) : null));
+    if (tone !== "bad") lines.push(dots(failures, color("risk"), 10));
   }
   const all = [...times, ...lines.flatMap(({ pairs }) => pairs.map(([at]) => at))];
   const span = [Math.min(...all), Math.max(...all) + (Math.max(...all) - Math.min(...all)) / 30 + 1];
@@ -344,7 +364,8 @@ function draw(panel) {
   panel.chart = null;
   const lines = listLines(panel);
   if (plot.clientWidth === 0 || lines.length === 0) return;
-  const data = uPlot.join(lines.map(({ pairs }) => [pairs.map(([at]) => at), pairs.map(([, value]) => value)]));
+  const tables = lines.map(({ pairs }) => [pairs.map(([at]) => at), pairs.map(([, value]) => value)]);
+  const data = uPlot.join(tables, tables.map((columns) => columns.map(() => NULL_EXPAND)));
   const isLongRun = (data[0].at(-1) - data[0][0]) * 1000 > LONG_RUN_MILLIS;
   const formatTick = (seconds) =>
     (isLongRun ? absoluteTime(seconds * 1000) : timeOfDay(seconds * 1000)).replace(/:00$/, "");

@@ -7,6 +7,7 @@ import {
   fetchJson,
   group,
   link,
+  patch,
   relativeTime,
   sentenceCase,
   setNote,
@@ -14,6 +15,9 @@ import {
   withAttributes,
 } from "./common.js";
 import { describeGaps, OUTCOME_TONES, runLink } from "./run.js";
+
+// The delay before a failed request is repeated.
+const RETRY_MILLIS = 3_000;
 
 function fetchPage(rollout, before) {
   const query = new URLSearchParams({ limit: "50", ...(rollout && { rollout }), ...(before && { before }) });
@@ -39,10 +43,12 @@ export function runListItem(run, summary, rollout = "") {
 }
 
 // Replaces `placeholder` with a page of runs, followed by a button for the next page if there is one. Skips the runs in
-// `shown`, a set of "uid/run" keys. Returns the page, or null if the request failed.
+// `shown`, a set of "uid/run" keys. Tries again until it succeeds or the placeholder is removed.
 async function loadPage(placeholder, rollout, before, shown) {
   try {
     const page = await fetchPage(rollout, before);
+    if (!placeholder.isConnected) return;
+    if (!rollout) setNote(byId("history-note"), describeGaps(page));
     const items = page.runs
       .filter(({ uid, run }) => !shown?.has(`${uid}/${run}`))
       .map((run) => runListItem(run, (run.payload ?? []).join(", "), rollout ? "" : run.rollout));
@@ -55,20 +61,21 @@ async function loadPage(placeholder, rollout, before, shown) {
       );
     if (items.length === 0 && !more) items.push(element("li", "muted", "No older runs."));
     placeholder.replaceWith(...items, ...(more ? [more] : []));
-    return page;
   } catch (error) {
-    const retry = button("Try again", () => loadPage(placeholder, rollout, before, shown));
-    placeholder.replaceChildren(element("span", "muted", `Failed to load the history: ${error.message} `), retry);
-    return null;
+    placeholder.replaceChildren(element("span", "muted", `Failed to load the history. Retrying: ${error.message}`));
+    setTimeout(() => placeholder.isConnected && loadPage(placeholder, rollout, before, shown), RETRY_MILLIS);
   }
 }
 
 export const loadOlderRuns = (placeholder, rollout, shown) => loadPage(placeholder, rollout, null, shown);
 
-export async function drawHistory() {
-  if (!byId("history").open) return;
-  const placeholder = element("li", "muted", "Loading…");
-  byId("history-runs").replaceChildren(placeholder);
-  const page = await loadPage(placeholder, null, null);
-  setNote(byId("history-note"), describeGaps(page ?? {}));
+// Loads the history of all rollouts when it comes into view, and drops it when it leaves, as after a denial.
+export function drawHistory() {
+  const list = byId("history-runs");
+  if (byId("history").hidden || !byId("history").open) {
+    patch(list);
+    setNote(byId("history-note"), "");
+  } else if (!list.hasChildNodes()) {
+    loadPage(list.appendChild(element("li", "muted", "Loading…")), null, null);
+  }
 }

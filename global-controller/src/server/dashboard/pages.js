@@ -28,34 +28,32 @@ import { stream } from "./stream.js";
 // The controller groups by cluster up to this size of the fleet.
 const MAX_COLUMNS = 60;
 const NO_ROLLOUTS = "No rollouts. Apply a ClusterScopeRollout to start one.";
-const ROLLOUT_SEARCH = "name, image or label=value";
+const NO_VISIBLE_ROLLOUTS = "There are no rollouts that you may view.";
 const PAGES = {
   rollouts: {
     heading: "Rollouts",
     noun: "rollout",
-    search: ROLLOUT_SEARCH,
     empty: NO_ROLLOUTS,
+    emptyIfRestricted: NO_VISIBLE_ROLLOUTS,
     columns: rolloutColumns,
   },
-  matrix: { heading: "Versions", noun: "rollout", search: ROLLOUT_SEARCH, empty: NO_ROLLOUTS, columns: matrixColumns },
+  matrix: { heading: "Versions", noun: "rollout", empty: NO_ROLLOUTS, emptyIfRestricted: NO_VISIBLE_ROLLOUTS, columns: matrixColumns },
   clusters: {
     heading: "Clusters",
     noun: "cluster",
-    search: "name or label=value",
     empty: "No clusters. Create a MemberCluster on the hub and start its agent.",
+    emptyIfRestricted: "You see only the clusters of your rollouts. No rollout that you may view includes one yet.",
     columns: clusterColumns,
   },
   rollout: {
     heading: "Clusters",
     noun: "cluster",
-    search: "name, image or label=value",
     empty: "No run includes a cluster yet.",
     columns: placementColumns,
   },
   cluster: {
     heading: "Rollouts on this cluster",
     noun: "rollout",
-    search: "name, image or message",
     empty: "No rollout includes this cluster.",
     columns: placementColumns,
   },
@@ -75,7 +73,6 @@ export function drawPage(name, data) {
   if (!data) return patch(byId("table"));
   const page = PAGES[name];
   setText(byId("table-heading"), page.heading);
-  byId("search").placeholder = `Search ${page.search}`;
   byId("table").className = name === "matrix" ? "matrix" : "list";
   const groupings = [
     ...(data.fleet.total <= MAX_COLUMNS ? [["Cluster", "cluster"]] : []),
@@ -89,11 +86,25 @@ export function drawPage(name, data) {
     [...new Set(["", ...(data.namespaces ?? []), namespace])].map((one) => [one || "All", one]),
     namespace,
   );
-  drawFilters(data);
-  patch(byId("unknown-images"), ...(data.unknownImages?.total ? [unknownImages(data.unknownImages)] : []));
-  drawTable(page, data);
-  drawPager(page, data);
-  drawSelection(name === "rollouts" ? data.items.map((item) => item.name) : []);
+  drawResults(name, data);
+}
+
+// Until the controller answers a new query, the rows and counts of the previous one are left out.
+function drawResults(name, data) {
+  const { isOutdated } = stream;
+  const section = byId("table-section");
+  // Keep the height meanwhile, so that the page does not scroll.
+  section.style.minHeight = isOutdated ? `${section.offsetHeight}px` : "";
+  const items = isOutdated ? [] : data.items;
+  const unknown = !isOutdated && data.unknownImages;
+  drawFilters(data, isOutdated);
+  patch(byId("unknown-images"), ...(unknown?.total ? [unknownImages(unknown)] : []));
+  drawTable(PAGES[name], data, items);
+  setText(byId("table-note"), isOutdated ? "Loading…" : describeRows(PAGES[name], data));
+  drawPager(data);
+  // A selection outlasts a search, so that it can be built from several. It belongs to one page and namespace.
+  drawSelection(name === "rollouts" ? items.map((item) => item.name) : [], `${name} ${currentView().namespace}`);
+  if (isOutdated) byId("selection").hidden = true;
 }
 
 // `options` holds pairs of a label and a value.
@@ -105,10 +116,10 @@ function fillSelect(select, options, selected) {
   select.value = selected;
 }
 
-function drawFilters({ states, group: grouping }) {
+function drawFilters({ states, group: grouping }, isOutdated) {
   const { state: selected = null, value } = currentView();
   const chip = (state, label, count) =>
-    withAttributes(link(changedLink({ state }), "chip", label, " ", element("b", "", String(count))), {
+    withAttributes(link(changedLink({ state }), "chip", label, " ", element("b", "", isOutdated ? "…" : String(count))), {
       "aria-current": state === selected,
     });
   const chips = statesIn({ ...states, [selected]: true }).map((state) =>
@@ -134,9 +145,9 @@ function drawFilters({ states, group: grouping }) {
 }
 
 // A column is { title, sort, prefix, className, cell }. `cell` returns one or more nodes or strings; empty ones are dropped.
-function drawTable({ columns: columnsOf, noun }, data) {
+function drawTable({ columns: columnsOf, noun }, data, items) {
   const columns = columnsOf(data).filter(Boolean);
-  const rows = data.items.map((item) => {
+  const rows = items.map((item) => {
     const row = group(
       "tr",
       "",
@@ -152,7 +163,7 @@ function drawTable({ columns: columnsOf, noun }, data) {
     });
     return row;
   });
-  byId("table-region").hidden = rows.length === 0;
+  byId("table-region").hidden = data.items.length === 0;
   // Rows move when their state changes, and the focus must not stay behind on another rollout.
   const identify = (node) => node.getAttribute("aria-label") ?? node.getAttribute("href");
   const focused = document.activeElement.matches("#table tbody *") && identify(document.activeElement);
@@ -174,11 +185,15 @@ function columnHeader({ title, sort, prefix = "" }) {
   });
 }
 
-function drawPager({ noun, empty }, { items, total, offset, limit }) {
-  const isFiltered = ["search", "state", "value", "namespace"].some((key) => key in currentView());
-  const none = total > 0 ? `No more ${noun}s.` : isFiltered ? `No ${noun}s match.` : empty;
-  const range = items.length < total ? `${offset + 1}–${offset + items.length} of ` : "";
-  setText(byId("table-note"), items.length === 0 ? none : range + plural(total, noun));
+function describeRows({ noun, empty, emptyIfRestricted = empty }, { items, total, offset, fleet }) {
+  if (items.length > 0)
+    return (items.length < total ? `${offset + 1}–${offset + items.length} of ` : "") + plural(total, noun);
+  if (total > 0) return `No more ${noun}s.`;
+  if (["search", "state", "value", "namespace"].some((key) => key in currentView())) return `No ${noun}s match.`;
+  return fleet.restricted ? emptyIfRestricted : empty;
+}
+
+function drawPager({ total, offset, limit }) {
   const previous =
     offset > 0 &&
     link(changedLink({ offset: Math.max(0, Math.min(offset, total) - limit) || null }), "chip", "← Previous");
@@ -216,14 +231,11 @@ function unknownImages({ total, items }) {
 
 function imagesCell({ images = [] }) {
   return images.flatMap(({ image, inSpec, running, possible }) => {
-    const places = [
-      running.count && `Runs on ${clusterNames(running)}`,
-      possible.count && `May run on ${clusterNames(possible)}`,
-    ].filter(Boolean);
-    return [
-      line(image, "image"),
-      line(`${places.join(". ") || "No cluster reports it"}.${inSpec ? " In the spec." : ""}`),
-    ];
+    const allClusters = viewLink({ view: "clusters", search: `image=${image}` });
+    const place = (verb, clusters) => (clusters.count ? [verb, link(allClusters, "", clusterNames(clusters)), ". "] : []);
+    const places = [...place("Runs on ", running), ...place("May run on ", possible)];
+    if (places.length === 0) places.push("No cluster reports it. ");
+    return [line(image, "image"), group("div", "message", ...places, inSpec ? "In the spec." : "")];
   });
 }
 
@@ -321,9 +333,9 @@ function matrixCell({ name, groups, state: verdict }, grouping, value) {
 // ---- One rollout's clusters, or one cluster's rollouts
 
 function placementColumns({ rollout, items }) {
-  const details = ({ message, problems }) => [
-    line(message),
-    problems.length > 0 && group("ul", "message problems", ...problems.map((text) => element("li", "", text))),
+  const details = ({ text, problems }) => [
+    line(localText(text)),
+    problems.length > 0 && group("ul", "message problems", ...problems.map((problem) => element("li", "", problem))),
   ];
   return [
     {
@@ -350,7 +362,7 @@ function versionCell({ version, images, objects }) {
 
 // ---- Clusters
 
-function clusterColumns() {
+function clusterColumns({ items }) {
   return [
     {
       title: "Cluster",
@@ -358,6 +370,7 @@ function clusterColumns() {
       cell: ({ name, labels }) => [nameLink("cluster", name), shortLine(labelList(labels).join(" · "))],
     },
     { title: "State", sort: "state", cell: (item) => [stateLabel(item.state), ...problemLines(item)] },
+    items.some(({ imageCount }) => imageCount) && { title: "Matching images", className: "matches", cell: clusterImagesCell },
     { title: "Rollouts", className: "labeled", cell: assignmentsText },
     HEARTBEAT,
     {
@@ -368,6 +381,14 @@ function clusterColumns() {
     { title: "Kubernetes", className: "labeled", cell: ({ agent }) => agent?.kubernetesVersion },
     { title: "Agent", className: "labeled", cell: ({ agent }) => agent?.agentVersion },
   ];
+}
+
+function clusterImagesCell({ images, imageCount }) {
+  const lines = images.flatMap(({ image, rollout, isRunning }) => [
+    line(image, "image"),
+    group("div", "message", isRunning ? "Runs in " : "May run in ", link(viewLink({ rollout }), "", rollout)),
+  ]);
+  return [...lines, imageCount > images.length && line(`and ${imageCount - images.length} more`)];
 }
 
 function assignmentsText({ assignments: { total, updating, errors } }) {

@@ -89,6 +89,8 @@ export async function showRun() {
     if (location.hash !== hash) return;
     // A run that was deleted from the history does not reappear.
     keepPolling = response.status !== 404;
+    // A run that the user may no longer see is removed. After other failures, it stays below the error.
+    if ([401, 403, 404].includes(response.status)) byId("run-details").hidden = true;
     if (!response.ok) throw new Error(response.status === 401 ? "login required" : await response.text());
     const details = await response.json();
     keepPolling = !details.isFinal;

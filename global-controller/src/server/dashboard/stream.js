@@ -8,6 +8,7 @@ const RETRY_MILLIS = 2_000;
 
 export const stream = {
   page: null, // the last `page` event
+  isOutdated: false, // whether `page` answers an earlier query
   time: null, // the last `time` event
   error: null, // { status, message } of a rejected request
   connection: "connecting", // or "live" or "lost"
@@ -21,11 +22,13 @@ let target = null;
 let source = null;
 let openedAt = 0;
 
-// The previous rows stay while only the query changes, so that the page does not flicker during a search.
-export function watch(path, query) {
+// While only the query changes, the page stays for what surrounds its table, such as the search box.
+export function watch(path, parameters) {
+  const query = String(new URLSearchParams(parameters));
   if (target?.path !== path) stream.page = null;
+  if (target?.query !== query) stream.isOutdated = true;
   stream.error = null;
-  target = { path, query: new URLSearchParams(query) };
+  target = { path, query };
   connect();
 }
 
@@ -37,9 +40,16 @@ function connect() {
   const url = `api/v1/${target.path}?${target.query}`;
   const current = new EventSource(`${url}&watch=true`);
   source = current;
-  current.addEventListener("page", ({ data }) => update({ page: JSON.parse(data), error: null, connection: "live" }));
+  current.addEventListener("page", ({ data }) =>
+    update({ page: JSON.parse(data), isOutdated: false, error: null, connection: "live" }),
+  );
   current.addEventListener("time", ({ data }) => {
     const [time, now] = [JSON.parse(data), Date.now()];
+    // Another tab has logged in, and everything that this one has loaded belongs to the previous user.
+    if (stream.time && stream.time.user !== time.user) {
+      current.close();
+      return location.reload();
+    }
     const checked = time.pageAgeMillis !== null && { checkedAt: now - time.pageAgeMillis, connection: "live" };
     update({ time, lastEventAt: now, serverOffset: time.now - now, ...checked });
   });

@@ -9,9 +9,10 @@ use crds::{
     ClusterNames, ImageMatches, ImageUsage, ObjectRef, Payload, Revision, WorkloadObservation, WorkloadSummary,
     WorkloadTotals,
 };
-use rollout_core::{ClusterContent, MemberName, MemberPhase, Reachability};
+use rollout_core::{MemberName, MemberPhase, Reachability};
+use serde::Serialize;
 
-use super::membership::{manifests_version, members_of};
+use super::membership::{manifests_version, may_have_old_pods, members_of};
 use super::query::Search;
 use crate::cache::Snapshot;
 
@@ -19,16 +20,28 @@ use crate::cache::Snapshot;
 const MAX_IMAGES: usize = 1_000;
 /// Maximum number of workload rows per rollout: the largest report in four states.
 const MAX_WORKLOADS: usize = 100;
-/// Maximum number of images that a search lists per rollout.
-const MAX_MATCHES: usize = 20;
+/// Maximum number of images that a search lists per rollout or member.
+pub(super) const MAX_MATCHES: usize = 20;
 
 /// The stored payloads of a rollout, each with its images.
 type Payloads<'a> = BTreeMap<&'a Revision, (&'a Payload, BTreeSet<String>)>;
+
+/// An image on one member.
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct FoundImage<'a> {
+    rollout: &'a str,
+    pub image: &'a str,
+    /// Whether the member reports the image. Otherwise it may run it, as in old pods.
+    is_running: bool,
+}
 
 /// What the members of a rollout run.
 #[derive(Default)]
 pub(super) struct RolloutImages {
     images: BTreeMap<String, ImageUsage>,
+    /// The members by their images, each with whether it is reported. Most members have the same, so they cost only their names.
+    members: BTreeMap<Vec<(String, bool)>, Vec<MemberName>>,
     /// By the workload without its pod counts, and the version.
     workloads: BTreeMap<(WorkloadSummary, Option<String>), WorkloadTotals>,
     /// Whether some workloads are not listed.
@@ -73,11 +86,23 @@ impl RolloutImages {
 
     /// Returns the images that contain a word of the search.
     pub fn find(&self, search: &Search) -> ImageMatches {
-        let mut found: Vec<_> = self.images.values().filter(|usage| search.has_word_in(&usage.image)).collect();
+        let mut found: Vec<_> = self.images.values().filter(|usage| search.matches_image(&usage.image)).collect();
         found.sort_by_key(|usage| Reverse((usage.running.count, usage.possible.count)));
         let overflow = (found.len() > MAX_MATCHES).then(|| format!("more than {MAX_MATCHES} images match"));
         let images = found.into_iter().take(MAX_MATCHES).cloned().collect();
         ImageMatches { images, unknown: overflow.or_else(|| self.describe_gap(search)) }
+    }
+
+    /// Returns each member that has a matching image, with those images. `rollout` is the name of this rollout.
+    pub fn find_members<'a>(&'a self, rollout: &'a str, search: &Search) -> Vec<(&'a str, FoundImage<'a>)> {
+        let mut found = Vec::new();
+        for (images, members) in &self.members {
+            for (image, is_running) in images.iter().filter(|(image, _)| search.matches_image(image)) {
+                let image = FoundImage { rollout, image, is_running: *is_running };
+                found.extend(members.iter().map(|member| (member.as_str(), image)));
+            }
+        }
+        found
     }
 
     /// Returns the reason that a search may miss an image.
@@ -117,16 +142,19 @@ impl RolloutImages {
         if let Some(observed) = last_observation(snapshot, member) {
             running.extend(observed.images.values().chain(observed.rewritten.values()));
             running.extend(observed.workloads.iter().flat_map(|workload| &workload.images));
-        } else if unreached.is_none() && snapshot.state.phase_of(member) != MemberPhase::Skipped {
+        } else if !was_looked_up(snapshot, member) && snapshot.state.phase_of(member) != MemberPhase::Skipped {
             self.mark_unknown(format_args!("cluster {member} has not reported its workloads"));
         }
         let possible = self.find_possible_images(snapshot, member, payloads, &running);
-        for image in running.union(&possible) {
-            if let Some(usage) = self.usage_of(image) {
-                let clusters = if running.contains(image) { &mut usage.running } else { &mut usage.possible };
-                clusters.add(member);
-            }
+        let mut images = Vec::new();
+        for &image in running.union(&possible) {
+            let Some(usage) = self.usage_of(image) else { continue };
+            let is_running = running.contains(image);
+            let clusters = if is_running { &mut usage.running } else { &mut usage.possible };
+            clusters.add(member);
+            images.push((image.clone(), is_running));
         }
+        self.members.entry(images).or_default().push(member.clone());
     }
 
     /// Returns the images of the revisions that a member has, and those of its old pods.
@@ -139,10 +167,7 @@ impl RolloutImages {
     ) -> BTreeSet<&'a String> {
         let mut possible = BTreeSet::new();
         let Some(record) = snapshot.state.members.get(member) else { return possible };
-        let is_changing = matches!(record.content, ClusterContent::Changing { .. })
-            || record.phase.has_pending_rollback()
-            || record.pod_canary.is_some()
-            || record.partial;
+        let is_changing = may_have_old_pods(record);
         let mut revisions: Vec<&Revision> = record.content.revisions().collect();
         if is_changing && let Some(previous) = record.restore_point.as_ref().map(|point| &point.state) {
             possible.extend(previous.images.values());
@@ -207,6 +232,11 @@ impl RolloutImages {
 
 fn last_observation<'a>(snapshot: &'a Snapshot, member: &MemberName) -> Option<&'a WorkloadObservation> {
     snapshot.inputs.reports.get(member)?.workload.as_ref()
+}
+
+/// Returns true if a member that no run has reached has named its images, or has said that it lacks the workload.
+fn was_looked_up(snapshot: &Snapshot, member: &MemberName) -> bool {
+    !snapshot.inputs.assignments.contains_key(member) && snapshot.inputs.evidence.images.contains_key(member)
 }
 
 /// Returns `shop` for `registry.example.com/team/shop:v2`.

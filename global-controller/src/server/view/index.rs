@@ -1,4 +1,4 @@
-//! The intermediate results that pages share: totals per rollout and per member, but nothing per pair of them.
+//! The intermediate results that pages share: totals per rollout and per member, and at most a name per pair of them.
 //!
 //! A result is computed when a page first needs it, and dropped when a notification affects it.
 
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::images::RolloutImages;
 use super::membership::members_of;
-use super::placement::{GroupTotals, Placement, group_totals};
+use super::placement::{GroupTotals, Placement, group_totals, list_versions};
 use super::query::{Grouping, PageKind, Row as _};
 use super::types::{AssignmentCounts, ClusterRow, RolloutView};
 use crate::cache::bus::{DirtySet, Subscription};
@@ -55,6 +55,8 @@ pub(super) struct Index {
     totals: HashMap<(String, Grouping), Arc<[GroupTotals]>>,
     /// By rollout UID.
     images: HashMap<String, Arc<RolloutImages>>,
+    /// By rollout UID.
+    versions: HashMap<String, Arc<BTreeSet<String>>>,
     scopes: HashMap<Visibility, Scope>,
 }
 
@@ -84,6 +86,8 @@ pub(super) struct Fleet {
     pub total: usize,
     unreachable: usize,
     unknown: usize,
+    /// Whether these are only the members of the user's rollouts.
+    restricted: bool,
     /// The label keys that can be used for grouping, the most useful first.
     pub labels: Vec<String>,
     /// `None` for all members.
@@ -93,7 +97,7 @@ pub(super) struct Fleet {
 
 impl Fleet {
     fn of(members: &MemberMap<MemberInfo>, names: Option<BTreeSet<MemberName>>) -> Self {
-        let mut fleet = Self { names, ..Self::default() };
+        let mut fleet = Self { restricted: names.is_some(), names, ..Self::default() };
         let mut labels = BTreeMap::<&String, BTreeSet<&String>>::new();
         for (name, info) in members.iter() {
             if !fleet.includes(name) {
@@ -135,6 +139,7 @@ impl Index {
             verdicts: HashMap::new(),
             totals: HashMap::new(),
             images: HashMap::new(),
+            versions: HashMap::new(),
             scopes: HashMap::new(),
         }
     }
@@ -160,9 +165,11 @@ impl Index {
             self.rollouts.clear();
             self.totals.clear();
             self.images.clear();
+            self.versions.clear();
             self.scopes.clear();
         }
         self.images.retain(|uid, _| !affected.contains(uid));
+        self.versions.retain(|uid, _| !affected.contains(uid));
         self.totals.retain(|(uid, _), _| !dirty.rollouts.contains(uid));
         let changed_rollouts: Vec<_> = affected.iter().map(|uid| self.rollouts.remove(uid)).collect();
         // Compare the facts themselves, because they may be newer than the notifications.
@@ -331,6 +338,14 @@ impl Index {
         Arc::clone(self.images.entry(uid.to_owned()).or_insert(images))
     }
 
+    pub fn versions(&mut self, uid: &str) -> Arc<BTreeSet<String>> {
+        if let Some(versions) = self.versions.get(uid) {
+            return Arc::clone(versions);
+        }
+        let versions = Arc::new(self.snapshot(uid).as_ref().map(list_versions).unwrap_or_default());
+        Arc::clone(self.versions.entry(uid.to_owned()).or_insert(versions))
+    }
+
     pub fn fleet(&mut self, visibility: &Visibility) -> Arc<Fleet> {
         if let Some(fleet) = &self.scope(visibility).fleet {
             return Arc::clone(fleet);
@@ -356,7 +371,8 @@ impl Index {
         let rows = members.map(|(name, info)| {
             // Lock the mirror for one member at a time, so that commits do not wait for the whole fleet.
             let count = || AssignmentCounts::of(name, &mirror.read(), visibility);
-            ClusterRow { name, info, assignments: *cached.entry(name.clone()).or_insert_with(count) }
+            let assignments = *cached.entry(name.clone()).or_insert_with(count);
+            ClusterRow { name, info, assignments, images: Vec::new() }
         });
         rows.collect()
     }

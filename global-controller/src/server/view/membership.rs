@@ -1,9 +1,9 @@
-//! Which members the dashboard shows for a rollout, and the version of their manifests.
+//! Which members the dashboard shows for a rollout, and the versions that they have.
 
 use std::collections::BTreeSet;
 
-use crds::{Intent, ReportOutcome};
-use rollout_core::{ClusterContent, MemberName};
+use crds::{Intent, ReportOutcome, Revision};
+use rollout_core::{ClusterContent, MemberName, MemberRecord};
 
 use crate::cache::Snapshot;
 use crate::common::records::revision_info;
@@ -43,6 +43,19 @@ pub(super) fn manifests_version(snapshot: &Snapshot, member: &MemberName) -> Opt
             _ => return None,
         },
     };
+    Some(revision_version(snapshot, revision))
+}
+
+/// Returns the version of a revision, or else its abbreviated hash.
+pub(super) fn revision_version(snapshot: &Snapshot, revision: &Revision) -> String {
     let version = revision_info(&snapshot.state, revision).map_or("", |info| &info.version);
-    Some(if version.is_empty() { revision.short() } else { version }.to_owned())
+    if version.is_empty() { revision.short() } else { version }.to_owned()
+}
+
+/// Returns true if a member may have pods from before its update, beside those that it reports.
+pub(super) fn may_have_old_pods(record: &MemberRecord) -> bool {
+    matches!(record.content, ClusterContent::Changing { .. })
+        || record.phase.has_pending_rollback()
+        || record.pod_canary.is_some()
+        || record.partial
 }

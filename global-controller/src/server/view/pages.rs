@@ -1,9 +1,10 @@
 //! Builds the JSON of each page. Every page has one table, and contains only what its user may see.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube::ResourceExt as _;
 use serde_json::{Value, json};
 
 use super::index::{Fleet, Index, MAX_GROUPS};
@@ -11,9 +12,11 @@ use super::ladder::build_ladder;
 use super::list::build_list_item;
 use super::membership::has_member;
 use super::placement::{Placement, placements};
-use super::query::{DisplayState, Grouping, PageKind, PageLimits, PageQuery, PageRequest, ROW_LIMITS, Row as _, Table};
+use super::query::{
+    DisplayState, Grouping, PageKind, PageLimits, PageQuery, PageRequest, ROW_LIMITS, Row as _, Search, Table,
+};
 use super::text::Text;
-use super::types::{RolloutRow, RolloutView};
+use super::types::{ClusterRow, RolloutRow, RolloutView};
 use super::verdict::RunFocus;
 use crate::cache::Snapshot;
 use crate::server::auth::visibility::Visibility;
@@ -54,10 +57,11 @@ pub(super) fn render(index: &mut Index, request: &PageRequest) -> Result<Page, N
     Ok(page)
 }
 
-fn rollout_rows(index: &mut Index, query: &PageQuery, visibility: &Visibility) -> Vec<RolloutRow> {
+fn rollout_rows(index: &mut Index, search: &Search, visibility: &Visibility) -> Vec<RolloutRow> {
     let rows = index.rollouts(visibility, STATUS_TIME_LIMIT).into_iter().map(|view| {
-        let images = if query.search.has_free_text() { index.images(&view.uid) } else { Arc::default() };
-        RolloutRow { view, images }
+        let images = if search.may_match_images() { index.images(&view.uid) } else { Arc::default() };
+        let versions = if search.has_version() { index.versions(&view.uid) } else { Arc::default() };
+        RolloutRow { view, images, versions }
     });
     rows.collect()
 }
@@ -69,18 +73,20 @@ fn filter_by_namespace(rows: &mut Vec<RolloutRow>, query: &PageQuery) -> Value {
     all
 }
 
-/// Lists the rollouts in which a search may have missed an image.
-fn list_unknown_images(rows: &[RolloutRow], query: &PageQuery) -> Value {
+/// Lists the rollouts in which a search may have missed an image. Those that its other filters exclude cannot have been missed.
+fn list_unknown_images(rows: &[RolloutRow], search: &Search, state: Option<DisplayState>) -> Value {
+    let labels = search.without_image_words();
     let unknown = rows.iter().filter_map(|row| {
-        let reason = row.images.describe_gap(&query.search)?;
-        Some(json!({"name": row.view.name, "reason": reason}))
+        let reason = row.images.describe_gap(search)?;
+        let is_searched = state.is_none_or(|state| state == row.state()) && labels.matches(row);
+        is_searched.then(|| json!({"name": row.view.name, "reason": reason}))
     });
     let items: Vec<_> = unknown.clone().take(ROW_LIMITS.default).collect();
     json!({"total": unknown.count(), "items": items})
 }
 
 fn image_search(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest) -> Page {
-    let rows = rollout_rows(index, query, visibility);
+    let rows = rollout_rows(index, &query.search, visibility);
     let rollouts = rows.iter().map(|row| (row.view.name.clone(), row.images.find(&query.search))).collect();
     Page {
         body: json!(crds::ImageSearch { rollouts, restricted: *visibility != Visibility::All }),
@@ -89,9 +95,9 @@ fn image_search(index: &mut Index, PageRequest { query, visibility, .. }: &PageR
 }
 
 fn rollout_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest) -> Page {
-    let mut rollouts = rollout_rows(index, query, visibility);
+    let mut rollouts = rollout_rows(index, &query.search, visibility);
     let namespaces = filter_by_namespace(&mut rollouts, query);
-    let unknown = list_unknown_images(&rollouts, query);
+    let unknown = list_unknown_images(&rollouts, &query.search, query.state);
     let mut body = Table::select(rollouts, query, ROW_LIMITS).to_json(|row| build_list_item(row, &query.search));
     body["unknownImages"] = unknown;
     body["namespaces"] = namespaces;
@@ -99,9 +105,9 @@ fn rollout_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageR
 }
 
 fn matrix(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest, fleet: &Fleet) -> Page {
-    let mut rollouts = rollout_rows(index, query, visibility);
+    let mut rollouts = rollout_rows(index, &query.search, visibility);
     let namespaces = filter_by_namespace(&mut rollouts, query);
-    let unknown = list_unknown_images(&rollouts, query);
+    let unknown = list_unknown_images(&rollouts, &query.search, query.state);
     let staged = rollouts.iter().filter(|row| !row.view.stages.is_empty()).count();
     let grouping = select_grouping(query, fleet, staged * 2 > rollouts.len());
     let limits = if fleet.total <= SMALL_FLEET { ROW_LIMITS } else { MATRIX_LIMITS };
@@ -181,9 +187,26 @@ fn describe_run(focus: &RunFocus<'_>, snapshot: Option<&Snapshot>, states: &BTre
 
 fn cluster_list(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest, fleet: &Fleet) -> Page {
     let members = index.members.clone();
-    let rows = index.clusters(members.iter().filter(|(name, _)| fleet.includes(name)), visibility);
+    let mut rows = index.clusters(members.iter().filter(|(name, _)| fleet.includes(name)), visibility);
+    let image_search = query.search.image_words_beyond(&rows);
+    let rollouts =
+        if image_search.may_match_images() { rollout_rows(index, &image_search, visibility) } else { Vec::new() };
+    add_images(&mut rows, &rollouts, &image_search);
     let table = Table::select(rows, query, ROW_LIMITS);
-    Page { body: table.to_json(|row| row.to_json(&index.caches.mirror.read())), members: table.names() }
+    let mut body = table.to_json(|row| row.to_json(&index.caches.mirror.read()));
+    body["unknownImages"] = list_unknown_images(&rollouts, &image_search, None);
+    Page { body, members: table.names() }
+}
+
+/// Adds to each cluster the matching images that these rollouts have there.
+fn add_images<'a>(clusters: &mut [ClusterRow<'a>], rollouts: &'a [RolloutRow], search: &Search) {
+    let mut by_member = HashMap::<&str, Vec<_>>::new();
+    for (member, image) in rollouts.iter().flat_map(|row| row.images.find_members(&row.view.name, search)) {
+        by_member.entry(member).or_default().push(image);
+    }
+    for cluster in clusters {
+        cluster.images = by_member.remove(cluster.name).unwrap_or_default();
+    }
 }
 
 fn cluster(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) -> Option<Page> {
@@ -192,9 +215,15 @@ fn cluster(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) 
     let member = members.get_key_value(name).filter(|_| fleet.includes(name));
     let cluster = index.clusters(member.into_iter(), visibility).pop()?;
     let snapshots = index.snapshots(visibility);
-    let rows = snapshots.iter().filter(|snapshot| has_member(snapshot, name)).filter_map(|snapshot| {
+    let rollouts = snapshots.iter().filter(|snapshot| has_member(snapshot, name)).filter_map(|snapshot| {
+        let object = index.caches.hub.read().rollout_by_uid(&snapshot.state.header.uid).cloned()?;
+        Some((snapshot, object))
+    });
+    let rollouts: Vec<_> = rollouts.collect();
+    let rows = rollouts.iter().filter_map(|(snapshot, object)| {
         let mut row = Placement::of(snapshot, name)?;
         row.name = &snapshot.state.header.name;
+        row.labels = object.labels();
         Some(row)
     });
     let mut body = Table::select(rows, query, ROW_LIMITS).to_json(|row| row.to_json(None));

@@ -3,7 +3,7 @@
 //! A placement borrows from a snapshot and is never stored.
 
 use std::cmp::{Ordering, Reverse};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{
     Intent, ReportOutcome, RolloutAssignmentStatus, WorkloadObservation, truncate_middle, version_of_images,
@@ -13,9 +13,9 @@ use rollout_core::{MemberInfo, MemberName, MemberPhase, MemberRecord, PodCanary,
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::membership::{manifests_version, members_of};
+use super::membership::{manifests_version, may_have_old_pods, members_of, revision_version};
 use super::query::{DisplayState, Grouping, Row, Sort, label_text, natural_order, version_text};
-use super::text::capitalize;
+use super::text::{Text, capitalize};
 use super::types::{MAX_MESSAGE_CHARS, connection_state, is_error};
 use crate::cache::Snapshot;
 
@@ -31,10 +31,17 @@ pub(super) fn placements(snapshot: &Snapshot) -> impl Iterator<Item = Placement<
     members_of(snapshot).into_iter().filter_map(|member| Placement::of(snapshot, member))
 }
 
+/// Returns every version that a member of the rollout has, also in its old pods.
+pub(super) fn list_versions(snapshot: &Snapshot) -> BTreeSet<String> {
+    placements(snapshot).flat_map(|placement| [placement.find_old_version(), placement.version]).flatten().collect()
+}
+
 /// One rollout on one member.
 pub(super) struct Placement<'a> {
     /// The name of the row: the member's in the table of a rollout, and the rollout's in the table of a member.
     pub name: &'a str,
+    /// The labels of the object that the row names.
+    pub labels: &'a BTreeMap<String, String>,
     member: &'a MemberName,
     info: &'a MemberInfo,
     snapshot: &'a Snapshot,
@@ -75,6 +82,7 @@ impl<'a> Placement<'a> {
         let unreached_images = rollout_core::unreached_images(member, &snapshot.inputs);
         let placement = Self {
             name: member,
+            labels: &info.labels,
             member,
             info,
             snapshot,
@@ -140,6 +148,16 @@ impl<'a> Placement<'a> {
         self.name_images()
     }
 
+    /// Returns the version from before the update, while the member may have pods of it.
+    fn find_old_version(&self) -> Option<String> {
+        let record = self.snapshot.state.members.get(self.member).filter(|record| may_have_old_pods(record))?;
+        let previous = &record.restore_point.as_ref()?.state;
+        match &previous.revision {
+            Some(revision) => Some(revision_version(self.snapshot, revision)),
+            None => version_of_images(previous.images.values().map(String::as_str)),
+        }
+    }
+
     /// Returns what the agent reports about unhealthy objects and pods. It separates them with semicolons.
     fn problems(&self) -> Vec<String> {
         let is_unhealthy =
@@ -195,6 +213,7 @@ impl<'a> Placement<'a> {
             truncate_middle(listed.unwrap_or(if is_outdated { "" } else { self.message() }), MAX_MESSAGE_CHARS);
         let problems = self.problems();
         let is_repeated = problems.iter().any(|problem| message.contains(problem));
+        let message = if is_repeated { "" } else { message.as_str() };
         let spec = self.snapshot.inputs.assignments.get(self.member);
         let objects = if spec.is_some_and(|spec| spec.manifests.is_some()) { self.observed() } else { None };
         let mut row = json!({
@@ -207,7 +226,8 @@ impl<'a> Placement<'a> {
             "isStale": self.state.is_stale(),
             "outcome": outcome,
             "title": self.describe_outcome(spec.map(|spec| spec.intent)),
-            "message": if is_repeated { "" } else { message.as_str() },
+            "message": message,
+            "text": Text::from(message),
             "problems": problems,
         });
         if let Some(canary) = self.canary.and_then(|canary| canary.to_status(self.member.as_str()).next()) {
@@ -293,7 +313,7 @@ impl Row for Placement<'_> {
         }
         format!(
             "{}stage={} {}{} {} {}",
-            label_text(&self.info.labels),
+            label_text(self.labels),
             self.group(&Grouping::Stage),
             version_text(self.version.as_deref().unwrap_or("unknown")),
             images.join(" "),

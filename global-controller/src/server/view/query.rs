@@ -21,6 +21,10 @@ pub(super) struct PageLimits {
 
 /// Maximum length of a search in bytes. Every word is compared with every row.
 const MAX_SEARCH_BYTES: usize = 400;
+/// Starts a word that matches a whole image reference.
+const IMAGE_KEY: &str = "image=";
+/// Starts a word that matches a whole version.
+const VERSION_KEY: &str = "version=";
 
 /// Everything that determines the content of a page.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -129,7 +133,8 @@ impl From<Grouping> for String {
     }
 }
 
-/// Words that must all match, ignoring case. `KEY=VALUE` matches a whole label, and other words match any part of a row.
+/// Words that must all match, ignoring case. `KEY=VALUE` matches a whole label, `image=REFERENCE` a whole image, and other
+/// words any part of a row.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
 #[serde(try_from = "String")]
 pub(super) struct Search(Vec<String>);
@@ -153,33 +158,68 @@ impl TryFrom<String> for Search {
 }
 
 impl Search {
-    /// Returns true if a word could be part of an image.
-    pub fn has_free_text(&self) -> bool {
-        self.0.iter().any(|word| !word.contains('='))
+    /// Returns true if a word could match an image.
+    pub fn may_match_images(&self) -> bool {
+        self.0.iter().any(|word| may_match_image(word))
     }
 
     pub fn has_digest(&self) -> bool {
         self.0.iter().any(|word| word.contains("sha256:"))
     }
 
-    pub fn has_word_in(&self, text: &str) -> bool {
-        let text = text.to_lowercase();
-        self.0.iter().any(|word| text.contains(word))
+    pub fn has_version(&self) -> bool {
+        self.0.iter().any(|word| word.starts_with(VERSION_KEY))
     }
 
-    fn matches(&self, row: &impl Row) -> bool {
+    /// Returns true if any word matches the image.
+    pub fn matches_image(&self, image: &str) -> bool {
+        let image = image.to_lowercase();
+        self.0
+            .iter()
+            .any(|word| word.strip_prefix(IMAGE_KEY).map_or_else(|| image.contains(word), |whole| whole == image))
+    }
+
+    /// Returns the words that no image can match.
+    pub fn without_image_words(&self) -> Self {
+        Self(self.0.iter().filter(|word| !may_match_image(word)).cloned().collect())
+    }
+
+    /// Returns the words that could match an image, and match none of these rows. A search for the clusters in `eu` must not
+    /// find all that run `prometheus`.
+    pub fn image_words_beyond(&self, rows: &[impl Row]) -> Self {
+        let mut words: Vec<String> = self.0.iter().filter(|word| may_match_image(word)).cloned().collect();
+        for row in rows {
+            if words.is_empty() {
+                break;
+            }
+            let text = text_of(row);
+            words.retain(|word| !text.contains(word));
+        }
+        Self(words)
+    }
+
+    pub fn matches(&self, row: &impl Row) -> bool {
         if self.0.is_empty() {
             return true;
         }
-        let text = format!("{} {}", row.name(), row.search_text()).to_lowercase();
+        let text = text_of(row);
         self.0.iter().all(|word| {
             if word.contains('=') && !word.ends_with('=') {
-                text.split_whitespace().any(|label| label == word)
+                let image = word.strip_prefix(IMAGE_KEY);
+                text.split_whitespace().any(|part| part == word || Some(part) == image)
             } else {
                 text.contains(word)
             }
         })
     }
+}
+
+fn may_match_image(word: &str) -> bool {
+    !word.contains('=') || word.starts_with(IMAGE_KEY)
+}
+
+fn text_of(row: &impl Row) -> String {
+    format!("{} {}", row.name(), row.search_text()).to_lowercase()
 }
 
 /// Formats labels for [`Row::search_text`].
@@ -189,7 +229,7 @@ pub(super) fn label_text(labels: &BTreeMap<String, String>) -> String {
 
 /// Formats a version for [`Row::search_text`]. The version of several containers, such as `v2,v3`, also matches each tag.
 pub(super) fn version_text(version: &str) -> String {
-    version.split(',').chain([version]).flat_map(|tag| ["version=", tag, " "]).collect()
+    version.split(',').chain([version]).flat_map(|tag| [VERSION_KEY, tag, " "]).collect()
 }
 
 /// A row of a table.

@@ -18,7 +18,7 @@ use rollout_core::{
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::images::RolloutImages;
+use super::images::{FoundImage, MAX_MATCHES, RolloutImages};
 use super::query::{DisplayState, Row, Search, Sort, label_text, natural_order, version_text};
 use crate::cache::hub::HubRollout;
 use crate::cache::mirror::Mirror;
@@ -365,12 +365,14 @@ pub(super) struct RolloutRow {
     pub view: Arc<RolloutView>,
     /// Empty unless the search could match an image.
     pub images: Arc<RolloutImages>,
+    /// The versions on the members. Empty unless the search names a version.
+    pub versions: Arc<BTreeSet<String>>,
 }
 
 impl RolloutRow {
     pub fn to_json(&self, search: &Search) -> Value {
         let mut item = self.view.to_list_item();
-        if search.has_free_text() {
+        if search.may_match_images() {
             item["images"] = json!(self.images.find(search).images);
         }
         item
@@ -390,13 +392,8 @@ impl Row for RolloutRow {
         let mut words = vec![label_text(&self.view.labels), self.view.subject(), format!("stage={}", self.view.stage)];
         words.extend(self.images.names().chain(&self.view.objects).cloned());
         words.extend(self.view.phase.map(|phase| format!("{phase:?}")));
-        words.extend(
-            self.view
-                .version
-                .iter()
-                .chain(self.view.runs.iter().map(|run| &run.status.version))
-                .map(|one| version_text(one)),
-        );
+        let of_runs = self.view.runs.iter().map(|run| &run.status.version);
+        words.extend(self.view.version.iter().chain(of_runs).chain(&*self.versions).map(|one| version_text(one)));
         words.extend(self.view.waiting_on.as_ref().map(|waiting| waiting.reason.to_string()));
         let latest = self.view.revisions.iter().find(|one| Some(&one.revision) == self.view.revision.as_ref());
         words.extend(latest.map(|one| version_text(&one.info.version)));
@@ -472,6 +469,8 @@ pub(super) struct ClusterRow<'a> {
     pub name: &'a str,
     pub info: &'a MemberInfo,
     pub assignments: AssignmentCounts,
+    /// The images that match the search.
+    pub images: Vec<FoundImage<'a>>,
 }
 
 impl ClusterRow<'_> {
@@ -487,6 +486,8 @@ impl ClusterRow<'_> {
             "problem": self.info.problem,
             "agent": mirror.member(self.name).and_then(|member| member.info.as_ref()),
             "assignments": self.assignments,
+            "images": self.images.iter().take(MAX_MATCHES).collect::<Vec<_>>(),
+            "imageCount": self.images.len(),
         })
     }
 }
@@ -506,7 +507,8 @@ impl Row for ClusterRow<'_> {
 
     fn search_text(&self) -> String {
         let cordoned = if self.info.cordoned { "cordoned " } else { "" };
-        label_text(&self.info.labels) + cordoned + self.info.problem.as_deref().unwrap_or_default()
+        let images: String = self.images.iter().flat_map(|found| [found.image, " "]).collect();
+        label_text(&self.info.labels) + cordoned + &images + self.info.problem.as_deref().unwrap_or_default()
     }
 
     fn compare(&self, _: &Self, _: Sort) -> Ordering {

@@ -22,6 +22,7 @@ struct TestHub {
 impl TestHub {
     fn new() -> Self {
         let caches = caches(&member_names(3));
+        commit(&caches, Vec::new());
         caches.liveness.lock().begin_term(Instant::now());
         let hub = Self { index: Index::new(Arc::clone(&caches)), caches, visibility: Visibility::All };
         for (member, region) in [("m000", "eu"), ("m001", "eu"), ("m002", "eu-north")] {
@@ -63,7 +64,8 @@ impl TestHub {
 
     /// Adds a rollout whose UID is its name, whether or not its spec parses.
     fn apply(&self, name: &str, spec: &Value) {
-        let metadata = json!({"name": name, "uid": name, "resourceVersion": "1", "generation": 1});
+        let labels = json!({"team": format!("{name}-team")});
+        let metadata = json!({"name": name, "uid": name, "resourceVersion": "1", "generation": 1, "labels": labels});
         let item = RawObject::from_json(&json!({"metadata": metadata, "spec": spec}).to_string()).unwrap();
         let rollout = HubRollout::read(&item).unwrap_or_else(|problem| HubRollout::unreadable(&item, problem));
         self.caches.hub.update(|hub| hub.put(rollout.validated()));
@@ -264,7 +266,8 @@ fn list_shows_the_title_of_the_reason_and_the_position() {
         "phase": "Verifying", "run": 1, "stage": "prod", "step": 1, "stepSummary": "1/2",
         "counts": {"total": 3, "healthy": 1, "partial": 1}, "waitingOn": {"reason": "Pause", "message": "In a pause."},
     });
-    let row = types::RolloutRow { view: Arc::new(view_with_status(&status)), images: Arc::default() };
+    let view = Arc::new(view_with_status(&status));
+    let row = types::RolloutRow { view, images: Arc::default(), versions: Arc::default() };
     let item = list::build_list_item(&row, &TestHub::new().request(PageKind::Rollouts, "").query.search);
     assert_eq!(item["status"], json!({"titles": ["Waiting for the step to end · prod · step 1/2"], "message": [""]}));
     assert_eq!(item["progress"]["text"], "canary in 1 of 3");
@@ -600,4 +603,93 @@ fn rule_81_cluster_may_run_an_image_until_it_has_left_its_revision() {
         let found = images::RolloutImages::of(Some(&snapshot)).find(&search);
         assert_eq!((found.images[0].running.count, found.images[0].possible.count), (0, possible));
     }
+}
+
+#[test]
+fn rollouts_are_found_by_label_and_by_any_version_on_their_members() {
+    let mut hub = TestHub::new();
+    hub.report("basket", "m000", "basket:v2", ReportOutcome::Healthy);
+    hub.report("checkout", "m000", "checkout:v2", ReportOutcome::Healthy);
+    hub.report("checkout", "m001", "checkout:v1", ReportOutcome::Healthy);
+    for kind in [PageKind::Rollouts, PageKind::Matrix, PageKind::Cluster("m000".into())] {
+        assert_eq!(hub.names(kind.clone(), "search=team%3Dbasket-team"), "basket");
+        assert_eq!(hub.names(kind, "search=team%3Dbasket"), "");
+    }
+    assert_eq!(hub.names(PageKind::Rollouts, "search=version%3Dv1"), "checkout");
+    hub.report("checkout", "m001", "checkout:v2", ReportOutcome::Healthy);
+    assert_eq!(hub.names(PageKind::Rollouts, "search=version%3Dv1"), "");
+}
+
+#[test]
+fn rule_81_clusters_are_found_by_the_images_of_visible_rollouts() {
+    let mut hub = TestHub::new();
+    hub.report("checkout", "m000", "prometheus:1.3", ReportOutcome::Healthy);
+    hub.report("checkout", "m001", "prometheus:1.3.1", ReportOutcome::Healthy);
+    hub.report("checkout", "m002", "app:1", ReportOutcome::Healthy);
+    hub.report("secret", "m002", "prometheus:1.3", ReportOutcome::Healthy);
+    hub.label("m001", &json!({"region": "us"}));
+    for (search, names) in [
+        ("prometheus:1.3", "m000 m001 m002"),
+        ("image%3Dprometheus:1.3", "m000 m002"),
+        ("prometheus+region%3Deu", "m000"),
+        ("eu", "m000 m002"),
+    ] {
+        assert_eq!(hub.names(PageKind::Clusters, &format!("sort=name&search={search}")), names, "{search}");
+    }
+    assert_eq!(hub.names(PageKind::Rollouts, "search=image%3Dprometheus:1.3.1"), "checkout");
+    hub.visibility = Visibility::Only(Arc::new([("checkout".to_owned(), None)].into()));
+    let page = hub.page(PageKind::Clusters, "search=image%3Dprometheus:1.3");
+    let expected = json!([{"rollout": "checkout", "image": "prometheus:1.3", "isRunning": true}]);
+    assert_eq!(
+        json!([page["total"], page["items"][0]["images"], page["fleet"]["restricted"]]),
+        json!([1, expected, true])
+    );
+    assert!(!page.to_string().contains("secret"), "{page}");
+}
+
+#[test]
+fn rule_81_search_warns_only_about_rollouts_that_its_filters_include() {
+    let mut hub = TestHub::new();
+    for name in ["one", "other"] {
+        hub.apply(name, &json!({"workload": 7}));
+    }
+    for (kind, query, count) in [
+        (PageKind::Rollouts, "search=vault", 2),
+        (PageKind::Rollouts, "search=vault+team%3Done-team", 1),
+        (PageKind::Rollouts, "search=vault&state=paused", 0),
+        (PageKind::Clusters, "search=vault", 2),
+        (PageKind::Clusters, "search=m001", 0),
+    ] {
+        assert_eq!(hub.page(kind, query)["unknownImages"]["total"], count, "{query}");
+    }
+}
+
+#[test]
+fn rule_81_unreached_member_is_a_gap_only_until_it_answers() {
+    let mut hub = TestHub::new();
+    hub.apply("checkout", &spec("checkout", "m000"));
+    hub.index.apply_changes();
+    let mut snapshot = hub.index.snapshot("checkout").unwrap();
+    snapshot.state.plan = Arc::new(vec!["m000".into()]);
+    let search = hub.request(PageKind::Images, "search=vault").query.search;
+    let is_gap = |snapshot: &crate::cache::Snapshot| {
+        images::RolloutImages::of(Some(snapshot)).describe_gap(&search).is_some_and(|reason| reason.contains("m000"))
+    };
+    assert!(is_gap(&snapshot));
+    snapshot.inputs.evidence.images.insert("m000".into(), rollout_core::LiveImages { images: None });
+    assert!(!is_gap(&snapshot), "a cluster without the workload runs none of its images");
+}
+
+#[tokio::test]
+async fn page_waits_for_the_store_and_for_the_lists_of_a_new_leader() {
+    use futures::FutureExt as _;
+    let caches = caches(&member_names(1));
+    let view = DashboardView::new(Arc::clone(&caches), watch::Sender::default().subscribe(), "fleet".to_owned());
+    let mut page = view.get(TestHub::new().request(PageKind::Clusters, ""), "").boxed();
+    assert!(!view.has_current_caches() && page.as_mut().now_or_never().is_none());
+    commit(&caches, Vec::new());
+    caches.begin_term();
+    assert!(!view.has_current_caches());
+    caches.hub.update(|hub| hub.populate(Vec::new(), &member_names(2)));
+    assert_eq!(with_timeout(page).await.unwrap()["total"], 2);
 }
