@@ -178,7 +178,7 @@ impl Charts {
             match self.sources.query_for_chart(&source, request, deadline).await {
                 QueryOutput::Range(points) => entry["points"] = json!(points),
                 QueryOutput::Failed(failure) => {
-                    entry["error"] = json!(format!("Prometheus source '{source}': {failure}"))
+                    entry["error"] = json!(format!("Prometheus source '{source}': {failure}"));
                 }
                 QueryOutput::Vector(_) | QueryOutput::Scalar(_) => {}
             }

@@ -49,7 +49,10 @@ export function drawSelection(names = listed, newScope = scope) {
   const boxes = document.querySelectorAll(".select");
   for (const box of boxes) box.checked = box.name ? selected.has(box.name) : shown > 0 && shown === listed.length;
   byId("selection").hidden = selected.size === 0;
-  setText(byId("selection-count"), `${selected.size} selected${shown < selected.size ? `, ${selected.size - shown} not in this list` : ""}`);
+  setText(
+    byId("selection-count"),
+    `${selected.size} selected${shown < selected.size ? `, ${selected.size - shown} not in this list` : ""}`,
+  );
 }
 
 // Each request is bound to the run and the revision that the dialog lists.

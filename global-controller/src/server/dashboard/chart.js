@@ -365,7 +365,10 @@ function draw(panel) {
   const lines = listLines(panel);
   if (plot.clientWidth === 0 || lines.length === 0) return;
   const tables = lines.map(({ pairs }) => [pairs.map(([at]) => at), pairs.map(([, value]) => value)]);
-  const data = uPlot.join(tables, tables.map((columns) => columns.map(() => NULL_EXPAND)));
+  const data = uPlot.join(
+    tables,
+    tables.map((columns) => columns.map(() => NULL_EXPAND)),
+  );
   const isLongRun = (data[0].at(-1) - data[0][0]) * 1000 > LONG_RUN_MILLIS;
   const formatTick = (seconds) =>
     (isLongRun ? absoluteTime(seconds * 1000) : timeOfDay(seconds * 1000)).replace(/:00$/, "");

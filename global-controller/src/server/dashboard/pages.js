@@ -37,7 +37,13 @@ const PAGES = {
     emptyIfRestricted: NO_VISIBLE_ROLLOUTS,
     columns: rolloutColumns,
   },
-  matrix: { heading: "Versions", noun: "rollout", empty: NO_ROLLOUTS, emptyIfRestricted: NO_VISIBLE_ROLLOUTS, columns: matrixColumns },
+  matrix: {
+    heading: "Versions",
+    noun: "rollout",
+    empty: NO_ROLLOUTS,
+    emptyIfRestricted: NO_VISIBLE_ROLLOUTS,
+    columns: matrixColumns,
+  },
   clusters: {
     heading: "Clusters",
     noun: "cluster",
@@ -119,9 +125,12 @@ function fillSelect(select, options, selected) {
 function drawFilters({ states, group: grouping }, isOutdated) {
   const { state: selected = null, value } = currentView();
   const chip = (state, label, count) =>
-    withAttributes(link(changedLink({ state }), "chip", label, " ", element("b", "", isOutdated ? "…" : String(count))), {
-      "aria-current": state === selected,
-    });
+    withAttributes(
+      link(changedLink({ state }), "chip", label, " ", element("b", "", isOutdated ? "…" : String(count))),
+      {
+        "aria-current": state === selected,
+      },
+    );
   const chips = statesIn({ ...states, [selected]: true }).map((state) =>
     chip(state, stateLabel(state, ""), states[state] ?? 0),
   );
@@ -232,7 +241,8 @@ function unknownImages({ total, items }) {
 function imagesCell({ images = [] }) {
   return images.flatMap(({ image, inSpec, running, possible }) => {
     const allClusters = viewLink({ view: "clusters", search: `image=${image}` });
-    const place = (verb, clusters) => (clusters.count ? [verb, link(allClusters, "", clusterNames(clusters)), ". "] : []);
+    const place = (verb, clusters) =>
+      clusters.count ? [verb, link(allClusters, "", clusterNames(clusters)), ". "] : [];
     const places = [...place("Runs on ", running), ...place("May run on ", possible)];
     if (places.length === 0) places.push("No cluster reports it. ");
     return [line(image, "image"), group("div", "message", ...places, inSpec ? "In the spec." : "")];
@@ -370,7 +380,11 @@ function clusterColumns({ items }) {
       cell: ({ name, labels }) => [nameLink("cluster", name), shortLine(labelList(labels).join(" · "))],
     },
     { title: "State", sort: "state", cell: (item) => [stateLabel(item.state), ...problemLines(item)] },
-    items.some(({ imageCount }) => imageCount) && { title: "Matching images", className: "matches", cell: clusterImagesCell },
+    items.some(({ imageCount }) => imageCount) && {
+      title: "Matching images",
+      className: "matches",
+      cell: clusterImagesCell,
+    },
     { title: "Rollouts", className: "labeled", cell: assignmentsText },
     HEARTBEAT,
     {
