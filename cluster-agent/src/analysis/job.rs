@@ -241,7 +241,11 @@ impl JobProvider {
             return QueryResult::Finished(Verdict::Fail, format!("exit code {exit_code}"));
         };
         // A rollback keeps a failed Job and its pods.
-        let text = format!("exit code {exit_code}{}kubectl logs -n {namespace} {pod} -c {container}", crds::LOG_HINT);
+        let text = format!(
+            "exit code {exit_code}{}{}",
+            crds::LOG_HINT,
+            crds::command!("kubectl logs -n {namespace} {pod} -c {container}", namespace, pod, container)
+        );
         self.diagnose(Some(Verdict::Fail), text, live.failed.as_deref()).await
     }
 

@@ -105,11 +105,13 @@ fn describe_repair(assignment: &Assignment, change: &str) -> String {
     let reverted = format!("Rollout {name} reverted a change to {}", truncate_middle(change, MAX_CHANGE_CHARS));
     if assignment.effective_intent() == Intent::Rollback {
         return format!(
-            "{reverted}. It is rolling this cluster back, and keeps manual changes only once that has finished. To follow it, run on the hub: kubectl clusterrollout watch {name}"
+            "{reverted}. It is rolling this cluster back, and keeps manual changes only once that has finished. To follow it, run on the hub: {}",
+            crds::command!("kubectl clusterrollout watch {name}", name)
         );
     }
     format!(
-        "{reverted}. It keeps this cluster at revision {revision}. To roll back, run on the hub: kubectl clusterrollout rollback {name} --revision {revision} --reason REASON (use abort instead of rollback while the run is in progress). To keep manual changes after a success, set the rollout's spec.enforce to false."
+        "{reverted}. It keeps this cluster at revision {revision}. To roll back, run on the hub: {} (use abort instead of rollback while the run is in progress). To keep manual changes after a success, set the rollout's spec.enforce to false.",
+        crds::command!("kubectl clusterrollout rollback {name} --revision {revision} --reason REASON", name, revision)
     )
 }
 

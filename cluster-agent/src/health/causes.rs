@@ -401,7 +401,7 @@ fn container_fault(container: &ContainerStatus, namespace: &str, pod: &str) -> O
     let last_termination = container.last_state.as_ref().and_then(|state| state.terminated.as_ref());
     let name = &container.name;
     let describe_exit = |termination: &ContainerStateTerminated, prefix: &str, flag: &str| {
-        let command = format!("kubectl logs -n {namespace} {pod} -c {name}{flag}");
+        let command = crds::command!("kubectl logs -n {namespace} {pod} -c {name}", namespace, pod, name) + flag;
         Some(format!("{prefix} with {}{LOG_HINT}{command}", format_exit(termination)))
     };
     let crash_loop = format!("has container '{name}' in CrashLoopBackOff, last terminated");

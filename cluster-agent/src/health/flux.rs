@@ -302,7 +302,8 @@ fn names_other_failure(message: &str) -> bool {
 /// Returns the command that retries a `HelmRelease`, if it has timed out.
 pub(super) fn format_retry_command(object: &Value) -> Option<String> {
     let [namespace, name] = ["/metadata/namespace", "/metadata/name"].map(|path| string_at(object, path));
-    has_timed_out(object).then(|| format!("flux reconcile helmrelease -n {namespace} {name} --reset"))
+    has_timed_out(object)
+        .then(|| crds::command!("flux reconcile helmrelease -n {namespace} {name} --reset", namespace, name))
 }
 
 /// Returns `NAMESPACE/NAME`, the format of `status.helmChart`.

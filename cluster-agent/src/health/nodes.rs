@@ -271,7 +271,8 @@ async fn find_pod_on_lost_node(client: &Client, namespace: &str, live: &Workload
         let found = call("read a node", nodes.get_opt(&node)).await.ok()?;
         if !found.as_ref().is_some_and(|node| is_usable(node, None)) {
             return Some(format!(
-                "pod '{pod}' is stuck terminating on unusable node '{node}' and cannot be replaced; restore the node, or force-delete the pod: kubectl delete pod -n {namespace} {pod} --force"
+                "pod '{pod}' is stuck terminating on unusable node '{node}' and cannot be replaced; restore the node, or force-delete the pod: {}",
+                crds::command!("kubectl delete pod -n {namespace} {pod} --force", namespace, pod)
             ));
         }
     }

@@ -262,9 +262,11 @@ impl Restarts {
                 "pod '{pod_name}' has container '{name}' with restart count {}, last terminated with {exit_text}",
                 container.restart_count
             ),
-            log_command: format!(
-                "kubectl logs -n {} {pod_name} -c {name} --previous",
-                pod.namespace().unwrap_or_default()
+            log_command: crds::command!(
+                "kubectl logs -n {namespace} {pod_name} -c {name} --previous",
+                pod_name,
+                name,
+                namespace = pod.namespace().unwrap_or_default()
             ),
         })
     }

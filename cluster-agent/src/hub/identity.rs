@@ -56,7 +56,8 @@ pub enum Error {
     Request(#[from] CaError),
     /// The cluster was never enrolled, or its certificate has expired.
     #[error(
-        "{reason}. To create Secret '{ENROLLMENT_SECRET}' for this cluster, run on the hub: kubectl clusterrollout enroll {member}"
+        "{reason}. To create Secret '{ENROLLMENT_SECRET}' for this cluster, run on the hub: {}",
+        crds::command!("kubectl clusterrollout enroll {member}", member)
     )]
     NotEnrolled {
         /// The reason.

@@ -189,8 +189,9 @@ fn unusable(origin: &str, entry: &Entry, reason: &str) -> Warning {
 
 fn hub_name_conflict(claim: &Claim<'_>) -> Warning {
     let message = format!(
-        "{} is not imported, because the name {name} is reserved for the hub's own member. Rename the cluster. If the cluster is the hub, create the member: kubectl clusterrollout enroll {name}",
+        "{} is not imported, because the name {name} is reserved for the hub's own member. Rename the cluster. If the cluster is the hub, create the member: {}",
         claim.origin,
+        crds::command!("kubectl clusterrollout enroll {name}", name = claim.cluster.name),
         name = claim.cluster.name,
     );
     Warning::new(Reason::NameConflict, claim.entry.source.clone(), &message)
@@ -199,7 +200,8 @@ fn hub_name_conflict(claim: &Claim<'_>) -> Warning {
 fn lost_credentials_reason(member: &str) -> String {
     let patch = json!({"spec": {"connection": {"type": "Agent", "kubeconfig": null}}});
     format!(
-        "its credentials are missing. Restore them, or switch the member to an agent: kubectl patch membercluster {member} --type=merge -p '{patch}'"
+        "its credentials are missing. Restore them, or switch the member to an agent: {}",
+        crds::command!("kubectl patch membercluster {member} --type=merge -p {patch}", member, patch)
     )
 }
 
@@ -209,11 +211,11 @@ pub(super) fn conflict_message(member: &ExistingMember, rival: &Owner) -> String
         || "was not imported from an inventory".to_owned(),
         |owner| format!("belongs to {} in inventory {}", owner.origin, owner.inventory),
     );
-    // The name of a kubeconfig context can contain quotes.
-    let patch = json!({"metadata": rival.to_metadata()}).to_string().replace('\'', r"'\''");
+    let patch = json!({"metadata": rival.to_metadata()});
     format!(
-        "{} is not imported, because member {name} {holder}. Rename the cluster, or hand the member over: kubectl patch membercluster {name} --type=merge -p '{patch}'",
+        "{} is not imported, because member {name} {holder}. Rename the cluster, or hand the member over: {}",
         rival.origin,
+        crds::command!("kubectl patch membercluster {name} --type=merge -p {patch}", name = member.name, patch),
         name = member.name,
     )
 }

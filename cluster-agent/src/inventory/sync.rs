@@ -217,8 +217,8 @@ impl InventorySyncer {
         self.apply(member, body, CORDON_MANAGER).await?;
         tracing::warn!(member = member.name, origin, "cordoned a member that was removed from the inventory");
         let message = format!(
-            "{origin} no longer exists or has another name. The cluster is cordoned and its workloads are unchanged. To remove it, run: kubectl delete membercluster {}",
-            member.name
+            "{origin} no longer exists or has another name. The cluster is cordoned and its workloads are unchanged. To remove it, run: {}",
+            crds::command!("kubectl delete membercluster {name}", name = member.name)
         );
         Ok(self
             .apply_condition(member, Some(condition(LISTED_CONDITION, "False", "Removed", &message)), MANAGER)
@@ -316,9 +316,10 @@ impl MemberSyncOutcome {
 }
 
 fn secret_conflict_message(member: &str, error: &Error) -> String {
+    let name = secret_name(member);
     format!(
-        "Secret {REMOTE_AGENT_NAMESPACE}/{name} already exists and cannot be replaced ({error}). If no other member uses the Secret, delete it: kubectl -n {REMOTE_AGENT_NAMESPACE} delete secret {name}",
-        name = secret_name(member)
+        "Secret {REMOTE_AGENT_NAMESPACE}/{name} already exists and cannot be replaced ({error}). If no other member uses the Secret, delete it: {}",
+        crds::command!("kubectl -n {REMOTE_AGENT_NAMESPACE} delete secret {name}", REMOTE_AGENT_NAMESPACE, name)
     )
 }
 

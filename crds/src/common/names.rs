@@ -34,6 +34,18 @@ pub fn is_dns_part(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(is_allowed) && !text.starts_with('-') && !text.ends_with('-')
 }
 
+/// Returns true if the text is a valid key of a Kubernetes label or annotation: `[DNS_SUBDOMAIN/]NAME`.
+pub fn is_label_key(text: &str) -> bool {
+    let (prefix, name) = text.split_once('/').map_or((None, text), |(prefix, name)| (Some(prefix), name));
+    let is_alphanumeric = |letter: char| letter.is_ascii_alphanumeric();
+    text.len() <= MAX_LABEL_KEY_BYTES
+        && prefix.is_none_or(|prefix| prefix.split('.').all(is_dns_part))
+        && name.len() <= MAX_NAME_BYTES
+        && name.starts_with(is_alphanumeric)
+        && name.ends_with(is_alphanumeric)
+        && name.chars().all(|letter| is_alphanumeric(letter) || "-_.".contains(letter))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

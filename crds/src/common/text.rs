@@ -9,6 +9,11 @@ const MAX_VALUE_LEN: usize = 60;
 /// The maximum number of diff lines that are kept in a message.
 const MAX_DIFF_LINES: usize = 4;
 
+/// Returns true for a character that controls a terminal, breaks a line or reverses the direction of the text after it.
+pub fn is_unprintable(character: char) -> bool {
+    character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Shortens a message to at most `max_chars` characters.
 ///
 /// An API server often echoes the entire rejected value before it gives the reason. Long values in braces are therefore

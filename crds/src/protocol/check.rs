@@ -108,9 +108,9 @@ impl CheckSpec {
     pub fn describe(&self) -> String {
         match self {
             Self::Job(job) => format!("Job in namespace {}", job.metadata.namespace),
-            Self::Web(WebCheck { method, url, source: None, .. }) => format!("{} {url}", method.as_str()),
-            Self::Web(WebCheck { method, url, source: Some(source), .. }) => {
-                format!("{} {url} on web source {source}", method.as_str())
+            Self::Web(WebCheck { method, url, source, .. }) => {
+                let source = source.as_ref().map(|source| format!(" on web source {source}")).unwrap_or_default();
+                format!("{} {}{source}", method.as_str(), crate::credentials::redact(url))
             }
         }
     }

@@ -58,10 +58,9 @@ fn fits_literal_block(string: &str) -> bool {
         && string.split('\n').all(|line| !line.ends_with(char::is_whitespace) && !line.contains(needs_escape))
 }
 
-/// Returns true for the characters that YAML forbids or treats as a line break.
+/// Returns true for the characters that YAML forbids or treats as a line break, or that a terminal would not show.
 fn needs_escape(character: char) -> bool {
-    (character.is_control() && character != '\t')
-        || matches!(character, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
+    (crate::is_unprintable(character) && character != '\t') || matches!(character, '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
 
 fn format_string(string: &str) -> String {

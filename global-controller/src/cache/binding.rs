@@ -72,7 +72,7 @@ impl<'a> BindingState<'a> {
     /// Returns the `Bound` condition.
     pub fn condition(self, member: &str) -> ConditionSummary {
         const GRANT: &str = "Grant the agent get on the namespace kube-system";
-        let rebind = format!("kubectl clusterrollout rebind {member}");
+        let rebind = crds::command!("kubectl clusterrollout rebind {member}", member);
         let (status, reason, message) = match self {
             Self::NotReported => (None, "NotReported", "No agent has reported a cluster ID".to_owned()),
             Self::Bound { id } => (Some(true), "Bound", format!("Bound to cluster ID {id}")),

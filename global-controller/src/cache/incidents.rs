@@ -222,9 +222,9 @@ impl Caches {
 /// Returns the remedy for users. Deletion always works, because the store determines what to withdraw.
 fn remedy<K: Resource<DynamicType = ()>>(name: &str) -> String {
     let plural = K::plural(&());
-    format!(
-        "Revert the latest change (kubectl edit {plural} {name}) or delete the object (kubectl delete {plural} {name})"
-    )
+    let edit = crds::command!("kubectl edit {plural} {name}", plural, name);
+    let delete = crds::command!("kubectl delete {plural} {name}", plural, name);
+    format!("Revert the latest change ({edit}) or delete the object ({delete})")
 }
 
 #[cfg(test)]

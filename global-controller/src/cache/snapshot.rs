@@ -279,7 +279,8 @@ impl Caches {
         };
         if is_on_hub && is_hub_unenrolled() {
             return Some(problem(format!(
-                "requires the hub to be enrolled as a member, so that its agent can change objects there. Run: kubectl clusterrollout enroll {name} --member-context CONTEXT, where CONTEXT is the hub's context"
+                "requires the hub to be enrolled as a member, so that its agent can change objects there. Run: {}, where CONTEXT is the hub's context",
+                crds::command!("kubectl clusterrollout enroll {name} --member-context CONTEXT", name)
             )));
         }
         let mirror = self.mirror.read();

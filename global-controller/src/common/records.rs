@@ -230,7 +230,8 @@ impl RevocationCause {
             Self::Agentless => "its connection type changed to Kubeconfig",
         };
         format!(
-            "The certificate of cluster '{member}' was revoked because {cause}. To enroll the cluster again, run: kubectl clusterrollout enroll {member}"
+            "The certificate of cluster '{member}' was revoked because {cause}. To enroll the cluster again, run: {}",
+            crds::command!("kubectl clusterrollout enroll {member}", member)
         )
     }
 }

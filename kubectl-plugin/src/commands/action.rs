@@ -79,7 +79,10 @@ pub(super) async fn run(
 pub(super) fn warn_if_paused(rollout: &ClusterScopeRollout) {
     if rollout.spec.paused {
         let name = rollout.name_any();
-        eprintln!("Warning: the rollout is paused. To update its clusters, run: kubectl clusterrollout resume {name}");
+        eprintln!(
+            "Warning: the rollout is paused. To update its clusters, run: {}",
+            crds::command!("kubectl clusterrollout resume {name}", name)
+        );
     }
 }
 

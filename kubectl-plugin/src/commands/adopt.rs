@@ -266,6 +266,10 @@ fn write_objects(strategy: Option<&Value>, rollouts: &[Value], directory: Option
     }
     let directory = directory.display();
     let noun = if rollouts.len() == 1 { "rollout" } else { "rollouts" };
-    eprintln!("Wrote {} {noun} to {directory}. Next, run: kubectl apply -f {directory}", rollouts.len());
+    eprintln!(
+        "Wrote {} {noun} to {directory}. Next, run: {}",
+        rollouts.len(),
+        crds::command!("kubectl apply -f {directory}", directory)
+    );
     Ok(())
 }

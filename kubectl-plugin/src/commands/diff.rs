@@ -128,9 +128,8 @@ fn format_warnings(old: &ClusterScopeRollout, new: &ClusterScopeRollout) -> Stri
     if let Some(revision) = spec_revision(new).filter(|revision| status.quarantined_revisions.contains(revision)) {
         warnings.push(format!(
             "Warning: revision {} is quarantined, so applying it rolls nothing out. Change the payload, or apply it and \
-             run: kubectl clusterrollout retry {name} --reason REASON\n",
-            format_revision(&status, &revision)
-        ));
+             run: {}\n",
+            format_revision(&status, &revision), crds::command!("kubectl clusterrollout retry {name} --reason REASON", name)));
     }
     let is_complete = status.phase == Some(Phase::Succeeded) && status.counts.healthy == status.counts.total;
     if !is_complete || status.accepted_revision != spec_revision(old) {
@@ -162,9 +161,9 @@ fn format_image_hold(old: &ClusterScopeRollout, new: &ClusterScopeRollout, manif
     }
     Some(format!(
         "\nWarning: this revision would be held, because a user rolled back image {}. Replace the image, or apply the \
-         revision and run: kubectl clusterrollout resume {} --reason REASON\n",
+         revision and run: {}\n",
         Vec::from_iter(images).join(", "),
-        old.name_any()
+        crds::command!("kubectl clusterrollout resume {name} --reason REASON", name = old.name_any())
     ))
 }
 

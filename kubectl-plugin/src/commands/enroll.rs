@@ -184,19 +184,27 @@ impl Enrollment<'_> {
             "membercluster/{name} is ready to enroll. Within 1h, apply the manifests above in that cluster with \
             kubectl apply --server-side -f -\nWarning: the manifests contain a single-use enrollment token. Keep them secret."
         );
-        if !self.arguments.namespaces.is_empty() {
+        let namespaces = &self.arguments.namespaces;
+        if !namespaces.is_empty() {
             eprintln!(
                 "Warning: the manifests set no Pod Security level, because the namespaces may exist. To keep their pods from \
-                taking over a node, run in that cluster: kubectl label namespace {} {POD_SECURITY_ENFORCE_LABEL}=baseline",
-                self.arguments.namespaces.join(" ")
+                taking over a node, run in that cluster: {}",
+                crds::command!(
+                    "kubectl label namespace {namespaces} {label}=baseline",
+                    label = POD_SECURITY_ENFORCE_LABEL,
+                    ..namespaces
+                )
             );
         }
         if has_agent {
             eprintln!(
                 "Warning: the manifests set the permissions of an existing agent to {}. To keep its permissions, add \
-                --no-agent. To narrow them, first run in that cluster: kubectl delete rolebindings,clusterrolebindings \
-                --all-namespaces --selector={AGENT_SELECTOR}",
-                plan.installation.describe_permissions()?
+                --no-agent. To narrow them, first run in that cluster: {}",
+                plan.installation.describe_permissions()?,
+                crds::command!(
+                    "kubectl delete rolebindings,clusterrolebindings --all-namespaces --selector={AGENT_SELECTOR}",
+                    AGENT_SELECTOR
+                )
             );
         }
         Ok(())

@@ -160,7 +160,10 @@ fn write_evidence(lines: &mut Lines, name: &str, status: &ClusterScopeRolloutSta
     let unlisted_count = status.clusters.len().saturating_sub(MAX_LISTED_CLUSTERS);
     if unlisted_count > 0 {
         let bound = if status.clusters.len() < MAX_CLUSTERS_IN_STATUS { "" } else { "at least " };
-        lines.write("", &format!("and {bound}{unlisted_count} more (see kubectl describe csro {name})"));
+        lines.write(
+            "",
+            &format!("and {bound}{unlisted_count} more (see {})", crds::command!("kubectl describe csro {name}", name)),
+        );
     }
 }
 
@@ -224,7 +227,7 @@ fn is_waiting_on(status: &ClusterScopeRolloutStatus, reason: &Reason) -> bool {
 pub(super) fn required_steps(name: &str, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> {
     let mut steps = Vec::new();
     if status.phase == Some(Phase::RolledBack) && status.waiting_on.as_ref().is_some_and(|one| one.reason.is_hold()) {
-        let command = format!("kubectl clusterrollout history {name} --run {}", status.run);
+        let command = crds::command!("kubectl clusterrollout history {name} --run {run}", name, run = status.run);
         steps.push(command_step("To see the evidence, run".into(), command));
     }
     let mut seen = BTreeSet::new();
@@ -260,7 +263,10 @@ fn abort_steps(name: &str, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> 
         } else {
             "Abort and roll back all clusters"
         };
-        steps.push(command_step(description.into(), format!("kubectl clusterrollout abort {name} --reason REASON")));
+        steps.push(command_step(
+            description.into(),
+            crds::command!("kubectl clusterrollout abort {name} --reason REASON", name),
+        ));
     }
     steps
 }
@@ -277,12 +283,18 @@ fn optional_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutSta
         return steps;
     }
     if rollout.spec.paused {
-        steps.insert(0, command_step("End the pause".into(), format!("kubectl clusterrollout resume {name}")));
+        steps.insert(
+            0,
+            command_step("End the pause".into(), crds::command!("kubectl clusterrollout resume {name}", name)),
+        );
     } else if in_progress || has_earlier_runs(status) {
-        steps.insert(0, command_step("Pause the rollout".into(), format!("kubectl clusterrollout pause {name}")));
+        steps.insert(
+            0,
+            command_step("Pause the rollout".into(), crds::command!("kubectl clusterrollout pause {name}", name)),
+        );
     }
     if status.available_actions.contains(&ActionKind::Retry) && is_retry_optional(status) {
-        let command = format!("kubectl clusterrollout retry {name} --reason REASON");
+        let command = crds::command!("kubectl clusterrollout retry {name} --reason REASON", name);
         steps.push(command_step("Continue with the current strategy and analysis templates".into(), command));
     }
     let expeditable = runs_with_action(status, ActionKind::Expedite);
@@ -295,7 +307,11 @@ fn optional_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutSta
         && status.actions_of(queued).contains(&ActionKind::Expedite)
     {
         let revision = queued.short();
-        let command = format!("kubectl clusterrollout expedite {name} --revision {revision} --reason REASON");
+        let command = crds::command!(
+            "kubectl clusterrollout expedite {name} --revision {revision} --reason REASON",
+            name,
+            revision
+        );
         steps.push(command_step("Skip the queue, pauses and soaks".into(), command));
     }
     if let Some(accepted) = &status.rollback

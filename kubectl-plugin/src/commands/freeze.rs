@@ -122,7 +122,7 @@ pub(crate) async fn freeze(hub: &HubClient, arguments: &FreezeArguments) -> Resu
     let end =
         end.map_or_else(|| "with no end".to_owned(), |end| format!("until {end} ({})", format_relative(end, now)));
     println!("{name} created: updates are frozen on {clusters} in {namespaces}, {end}. Rollbacks continue.");
-    println!("To end the freeze, run: kubectl clusterrollout unfreeze {name}");
+    println!("To end the freeze, run: {}", crds::command!("kubectl clusterrollout unfreeze {name}", name));
     Ok(())
 }
 

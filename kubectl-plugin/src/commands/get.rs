@@ -181,7 +181,8 @@ async fn print_workloads(connection: &Connection, controller: &ControllerOptions
     });
     let Ok(Ok(page)) = tokio::time::timeout(WORKLOADS_TIMEOUT, request).await else {
         eprintln!(
-            "Warning: the controller did not list the workloads. For the cause: kubectl clusterrollout history {name}"
+            "Warning: the controller did not list the workloads. For the cause: {}",
+            crds::command!("kubectl clusterrollout history {name}", name)
         );
         return Vec::new();
     };
@@ -259,7 +260,10 @@ pub(crate) fn parse_rollout(object: &RawValue) -> Result<ClusterScopeRollout> {
     serde_json::from_str(object.get()).map_err(|error| {
         let name =
             serde_json::from_str(object.get()).map_or_else(|_| String::new(), |NamedObject { metadata }| metadata.name);
-        anyhow!("skipping rollout \"{name}\": failed to parse it: {error} (see kubectl describe csro {name})")
+        anyhow!(
+            "skipping rollout \"{name}\": failed to parse it: {error} (see {})",
+            crds::command!("kubectl describe csro {name}", name)
+        )
     })
 }
 

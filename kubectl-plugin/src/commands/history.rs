@@ -129,13 +129,18 @@ pub(crate) async fn undo(hub: &HubClient, connection: &Connection, arguments: &U
     println!("clusterscoperollout/{name} spec restored to revision {label}");
     if running_ahead_of_spec(&rollout, &history) == Some(revision) {
         println!(
-            "Only the newest revision is reverted, and the run of {label} continues. To roll that run back, run: kubectl clusterrollout abort {name} --revision {} --reason REASON",
-            revision.short()
+            "Only the newest revision is reverted, and the run of {label} continues. To roll that run back, run: {}",
+            crds::command!(
+                "kubectl clusterrollout abort {name} --revision {revision} --reason REASON",
+                name,
+                revision = revision.short()
+            )
         );
     }
     if history.quarantined_revisions.contains(revision) {
         println!(
-            "The revision is quarantined. To roll it out, run: kubectl clusterrollout retry {name} --reason REASON"
+            "The revision is quarantined. To roll it out, run: {}",
+            crds::command!("kubectl clusterrollout retry {name} --reason REASON", name)
         );
     }
     Ok(())

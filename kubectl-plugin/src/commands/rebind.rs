@@ -86,7 +86,8 @@ fn next_binding(
     let is_duplicate = problem.is_some() && status.cluster_id.is_none();
     ensure!(
         !ignore || is_duplicate,
-        "member {name} is not a duplicate; to exclude it from rollouts, run: kubectl clusterrollout cordon {name}"
+        "member {name} is not a duplicate; to exclude it from rollouts, run: {}",
+        crds::command!("kubectl clusterrollout cordon {name}", name)
     );
     let mode = match (ignore, distinct) {
         (true, _) => BindingMode::Ignored,

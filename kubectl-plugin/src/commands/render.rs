@@ -96,8 +96,8 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
     if manifests.is_empty() {
         eprintln!(
             "The source has no objects, so this revision retires the service. After you apply it, the rollout holds until \
-             you run: kubectl clusterrollout resume {} --reason REASON",
-            file.name()
+             you run: {}",
+            crds::command!("kubectl clusterrollout resume {name} --reason REASON", name = file.name())
         );
     }
     record::print_notes(record, path.is_some());
@@ -217,7 +217,10 @@ async fn render_manifests(source: &RenderSource, name: &str, file: Option<&Path>
     }
     let namespace = source.namespace.as_deref();
     for kind in namespaces::set_namespaces(&mut manifests, namespace, &source.cluster_scoped)? {
-        eprintln!("Warning: assuming that {kind} is namespaced. If it is not, add --cluster-scoped={kind}");
+        eprintln!(
+            "Warning: assuming that {kind} is namespaced. If it is not, add {}",
+            crds::command!("--cluster-scoped={kind}", kind)
+        );
     }
     if source.create_namespace
         && !manifests.is_empty()

@@ -89,14 +89,23 @@ pub(crate) async fn run(hub: &HubClient, arguments: &SetImageArguments) -> Resul
     let awaits_retry = status.waiting_on.is_some_and(|waiting| waiting.reason == crds::Reason::RetryRequired);
     if awaits_retry && status.revision.as_ref() == Some(&revision) {
         println!(
-            "This revision was rolled back. To try again, run: kubectl clusterrollout retry {name} --reason REASON"
+            "This revision was rolled back. To try again, run: {}",
+            crds::command!("kubectl clusterrollout retry {name} --reason REASON", name)
         );
     } else if status.quarantined_revisions.contains(&revision) {
         println!(
-            "This revision is quarantined. To roll it out, run: kubectl clusterrollout retry {name} --reason REASON"
+            "This revision is quarantined. To roll it out, run: {}",
+            crds::command!("kubectl clusterrollout retry {name} --reason REASON", name)
         );
     } else {
-        println!("To wait for it, run: kubectl clusterrollout wait {name} --revision {}", revision.short());
+        println!(
+            "To wait for it, run: {}",
+            crds::command!(
+                "kubectl clusterrollout wait {name} --revision {revision}",
+                name,
+                revision = revision.short()
+            )
+        );
     }
     Ok(())
 }
@@ -111,9 +120,10 @@ fn reject_overridden(rollout: &ClusterScopeRollout, images: &BTreeMap<String, St
             ensure!(
                 pinned.rsplit('/').next() == image.rsplit('/').next(),
                 "nothing was changed: spec.overrides[{index}] would keep container {container} at {pinned} on the clusters \
-                 with {}. To change both images, run: kubectl edit csro {name}\n\
+                 with {}. To change both images, run: {}\n\
                  To leave those clusters at that image, add --keep-overrides",
-                entry.cluster_selector
+                entry.cluster_selector,
+                crds::command!("kubectl edit csro {name}", name)
             );
         }
     }
@@ -141,10 +151,16 @@ fn resolve_images(
     let current = match &rollout.spec.workload {
         Some(workload) if !workload.images.is_empty() => &workload.images,
         Some(_) => {
-            bail!("rollout {name} sets fields, not images. To change spec.workload.set, run: kubectl edit csro {name}")
+            bail!(
+                "rollout {name} sets fields, not images. To change spec.workload.set, run: {}",
+                crds::command!("kubectl edit csro {name}", name)
+            )
         }
         None if spec_revision(rollout).is_none() => {
-            bail!("rollout {name} has no workload. To add spec.workload, run: kubectl edit csro {name}")
+            bail!(
+                "rollout {name} has no workload. To add spec.workload, run: {}",
+                crds::command!("kubectl edit csro {name}", name)
+            )
         }
         None => bail!(
             "rollout {name} delivers manifests, so it has no spec.workload.images. Change the image in their source and apply the rollout again. For a rendered rollout, first run: kubectl clusterrollout render --update FILE"
@@ -153,8 +169,9 @@ fn resolve_images(
     for container in requested.keys() {
         ensure!(
             container == ALL_CONTAINERS || current.contains_key(container),
-            "rollout {name} has no container \"{container}\"; it has: {}. To add one to spec.workload.images, run: kubectl edit csro {name}",
-            current.keys().cloned().collect::<Vec<_>>().join(", ")
+            "rollout {name} has no container \"{container}\"; it has: {}. To add one to spec.workload.images, run: {}",
+            current.keys().cloned().collect::<Vec<_>>().join(", "),
+            crds::command!("kubectl edit csro {name}", name)
         );
     }
     let find_image = |container: &String| {

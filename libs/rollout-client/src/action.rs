@@ -318,7 +318,10 @@ pub fn format_outcome(action: &RolloutAction, version: &str) -> String {
         (ActionOutcome::Rejected, message) => format!("{subject}: rejected: {message}"),
         (ActionOutcome::Pending, message) => {
             let reason = if message.is_empty() { "the controller has not processed it yet" } else { message };
-            format!("{subject}: pending: {reason}. To check its status, run: kubectl get roact {}", action.name_any())
+            format!(
+                "{subject}: pending: {reason}. To check its status, run: {}",
+                crds::command!("kubectl get roact {name}", name = action.name_any())
+            )
         }
     }
 }

@@ -80,7 +80,8 @@ impl HubClient {
         let json = self.rollout_json(name).await?;
         ensure!(
             crds::parsed_size(json.as_bytes()) <= MAX_PARSED_BYTES,
-            "rollout \"{name}\" is too large to read. Fix or delete it with kubectl. To see its status, run: kubectl get csro {name} -o wide"
+            "rollout \"{name}\" is too large to read. Fix or delete it with kubectl. To see its status, run: {}",
+            crds::command!("kubectl get csro {name} -o wide", name)
         );
         serde_json::from_str(&json).with_context(|| format!("failed to parse rollout \"{name}\""))
     }

@@ -55,7 +55,8 @@ pub async fn set_paused(hub: &HubClient, name: &str, paused: bool) -> Result<Str
     }
     Ok(match find_hold(&rollout) {
         Some(WaitingOnStatus { reason, message, .. }) if !paused && *reason != Reason::Paused => format!(
-            "clusterscoperollout/{name} is no longer paused, but remains on hold ({reason}): {message} For the next steps, run: kubectl clusterrollout explain {name}"
+            "clusterscoperollout/{name} is no longer paused, but remains on hold ({reason}): {message} For the next steps, run: {}",
+            crds::command!("kubectl clusterrollout explain {name}", name)
         ),
         _ => format!("clusterscoperollout/{name} {verb}"),
     })

@@ -60,7 +60,7 @@ fn format_choices(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutSta
     if let Some(revision) = accepted {
         lines.push(format!("{}, accepted: {}", format_revision(status, revision), format_command(rollout, revision)));
     }
-    lines.push(format!("Restore an earlier spec: kubectl clusterrollout undo {name}"));
+    lines.push(format!("Restore an earlier spec: {}", crds::command!("kubectl clusterrollout undo {name}", name)));
     lines.join("\n  ")
 }
 
@@ -76,7 +76,12 @@ pub fn is_first_installation(rollout: &ClusterScopeRollout, revision: &Revision)
 pub fn format_command(rollout: &ClusterScopeRollout, revision: &Revision) -> String {
     let name = rollout.name_any();
     let uninstall = if is_first_installation(rollout, revision) { " --uninstall" } else { "" };
-    format!("kubectl clusterrollout rollback {name} --revision {}{uninstall} --reason REASON", revision.short())
+    let command = crds::command!(
+        "kubectl clusterrollout rollback {name} --revision {revision}",
+        name,
+        revision = revision.short()
+    );
+    format!("{command}{uninstall} --reason REASON")
 }
 
 #[cfg(test)]

@@ -79,12 +79,20 @@ pub(crate) fn format_choices<'a>(name: &str, action: ActionKind, runs: impl Iter
 
 /// Returns the command that applies an action to a run.
 pub fn format_command(name: &str, action: ActionKind, run: &RunStatus) -> String {
-    let command = ["kubectl clusterrollout", subcommand(action), name].join(" ");
+    let verb = subcommand(action);
+    let revision = run.revision.short();
     if action != ActionKind::Approve {
-        return format!("{command} --revision {} --reason REASON", run.revision.short());
+        return crds::command!(
+            "kubectl clusterrollout {verb} {name} --revision {revision} --reason REASON",
+            verb,
+            name,
+            revision
+        );
     }
-    let stage = if run.stage.is_empty() { String::new() } else { format!(" --stage {}", run.stage) };
-    format!("{command}{stage} --step {} --revision {}", run.step, run.revision.short())
+    let stage =
+        if run.stage.is_empty() { String::new() } else { crds::command!(" --stage {stage}", stage = run.stage) };
+    let step = crds::command!(" --step {step} --revision {revision}", step = run.step, revision);
+    crds::command!("kubectl clusterrollout approve {name}", name) + &stage + &step
 }
 
 /// Returns the plugin's subcommand for an action.

@@ -27,7 +27,8 @@ pub async fn write_payload(hub: &HubClient, rollout: ClusterScopeRollout, payloa
     if let Some(revert) = find_revert(&rollout, &patch(&rollout, payload)) {
         let name = rollout.name_any();
         bail!(
-            "cannot undo rollout {name}: {revert}. Revert the commit instead. To take a revision back at once, run: kubectl clusterrollout rollback {name} --reason REASON"
+            "cannot undo rollout {name}: {revert}. Revert the commit instead. To take a revision back at once, run: {}",
+            crds::command!("kubectl clusterrollout rollback {name} --reason REASON", name)
         );
     }
     write_spec(hub, rollout, |current| patch(current, payload)).await
@@ -88,7 +89,8 @@ pub fn select_revision<'a>(
     }
     if history.quarantined_revisions.contains(revision) && !allow_quarantined {
         bail!(
-            "revision {label} was rolled back and is quarantined. To roll it out anyway, add --quarantined and then run: kubectl clusterrollout retry {name} --reason REASON"
+            "revision {label} was rolled back and is quarantined. To roll it out anyway, add --quarantined and then run: {}",
+            crds::command!("kubectl clusterrollout retry {name} --reason REASON", name)
         );
     }
     let payload = history.payloads.get(revision);
@@ -100,7 +102,10 @@ pub fn select_revision<'a>(
 fn find_in_history<'a>(name: &str, history: &'a RolloutHistory, text: &str) -> Result<&'a Revision> {
     let known = history.runs.iter().map(|run| &run.revision).chain(history.payloads.keys());
     find_unique(known.map(|revision| (revision, version_in_history(history, revision))), text)?.with_context(|| {
-        format!("revision \"{text}\" not found in rollout {name}. To list revisions, run: kubectl clusterrollout history {name}")
+        format!(
+            "revision \"{text}\" not found in rollout {name}. To list revisions, run: {}",
+            crds::command!("kubectl clusterrollout history {name}", name)
+        )
     })
 }
 
@@ -136,7 +141,10 @@ fn nothing_to_undo(rollout: &ClusterScopeRollout) -> anyhow::Error {
         let command = crate::rollback::format_command(rollout, &accepted.revision);
         format!("To return the clusters to their previous state, run: {command}")
     } else {
-        format!("Specify one with --to-revision. To list revisions, run: kubectl clusterrollout history {name}")
+        format!(
+            "Specify one with --to-revision. To list revisions, run: {}",
+            crds::command!("kubectl clusterrollout history {name}", name)
+        )
     };
     anyhow!("nothing to undo: rollout {name} has no other accepted revision. {next_step}")
 }

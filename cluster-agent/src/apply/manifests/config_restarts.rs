@@ -211,10 +211,13 @@ impl Applier {
             let namespace = &workload.namespace;
             let message = match pods::list_mapped(&self.client, namespace, &selector, find_exposed).await {
                 Ok(names) if names.is_empty() => continue,
-                Ok(names) => format!(
-                    "{workload} is not restarted automatically, and has pods that started with the rejected configuration; run: kubectl delete pod --namespace {namespace} {}",
-                    names[..names.len().min(MAX_NAMED_PODS)].join(" ")
-                ),
+                Ok(names) => {
+                    let pods = names.iter().take(MAX_NAMED_PODS);
+                    format!(
+                        "{workload} is not restarted automatically, and has pods that started with the rejected configuration; run: {}",
+                        crds::command!("kubectl delete pod --namespace {namespace} {pods}", namespace, ..pods)
+                    )
+                }
                 Err(error) if error.is_overload() => return Err(error.into()),
                 Err(error) => {
                     format!("the pods of {workload} may run the rejected configuration: {}", with_causes(&error))

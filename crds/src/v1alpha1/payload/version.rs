@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::truncate_middle;
+use crate::{credentials, truncate_middle};
 
 /// The annotation of a rollout that names the version of its manifests or fields.
 pub const VERSION_ANNOTATION: &str = "org.opencontainers.image.version";
@@ -45,9 +45,10 @@ pub struct RevisionInfo {
 }
 
 impl RevisionInfo {
-    /// Reads the annotations of a rollout. Control characters are removed, and an unusable link is dropped.
+    /// Reads the annotations of a rollout. Control characters and credentials are removed, and an unusable link is dropped.
     pub fn from_annotations(annotations: &BTreeMap<String, String>) -> Self {
-        let read = |key: &str| annotations.get(key).map(|text| text.replace(char::is_control, "")).unwrap_or_default();
+        let clean = |text: &String| credentials::redact(&text.replace(char::is_control, ""));
+        let read = |key: &str| annotations.get(key).map(clean).unwrap_or_default();
         let source = read(SOURCE_ANNOTATION);
         let is_link = source.starts_with("https://") || source.starts_with("http://");
         let version = truncate_middle(&read(VERSION_ANNOTATION), MAX_NAME_CHARS);

@@ -63,8 +63,12 @@ pub(super) fn withdraw_member(draft: &mut Draft<'_>, name: &MemberName, snapshot
             }
             if let Some(cause) = &report.cause {
                 let message = format!(
-                    "Cluster {name} still has this rollout's field manager: {}. Fix the cause, then run: kubectl clusterrollout hand-over {} --member-context CONTEXT",
-                    cause.message, assignment.rollout.name
+                    "Cluster {name} still has this rollout's field manager: {}. Fix the cause, then run: {}",
+                    cause.message,
+                    crds::command!(
+                        "kubectl clusterrollout hand-over {rollout} --member-context CONTEXT",
+                        rollout = assignment.rollout.name
+                    )
                 );
                 draft.emit_event(EventKind::Warning, "HandoverIncomplete", &message);
             }

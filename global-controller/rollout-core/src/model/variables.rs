@@ -77,7 +77,8 @@ impl<'a> Part<'a> {
             values?.get(key).map(String::as_str).filter(|value| !value.is_empty())
         };
         let missing = |text: String, verb: &str, key: &str| {
-            let command = format!("kubectl {verb} --overwrite membercluster {member} {key}=VALUE");
+            let command =
+                crds::command!("kubectl {verb} --overwrite membercluster {member} {key}=VALUE", verb, member, key);
             Diagnosis::new(text).with_remedy("Correct spec.substitute, or run", Some(command))
         };
         match self {

@@ -84,7 +84,12 @@ fn ready_condition(view: &StatusView<'_>) -> ConditionSummary {
         let next = match payload.and_then(|payload| find_blocking_image(view.state(), payload)) {
             Some(found) => format!("It then goes on hold, because a user rolled back image {}.", found.image),
             None => format!(
-                "To start it now, abort that run, or run: kubectl clusterrollout expedite {name} --revision {queued} --reason REASON"
+                "To start it now, abort that run, or run: {}",
+                crds::command!(
+                    "kubectl clusterrollout expedite {name} --revision {queued} --reason REASON",
+                    name,
+                    queued
+                )
             ),
         };
         let text = format!("Revision {queued} is queued until run {} ends. {next}", view.state().header.runs_started);
@@ -230,9 +235,13 @@ fn run_degraded_condition(view: &StatusView<'_>) -> ConditionSummary {
                 "return to the previous revision"
             };
             let text = format!(
-                "Workload unhealthy after run {number} succeeded: {}. To {effect}, run: kubectl clusterrollout rollback {} --revision {revision} --reason REASON",
+                "Workload unhealthy after run {number} succeeded: {}. To {effect}, run: {}",
                 format::list_bounded(&unhealthy, format::MAX_PROBLEMS),
-                view.name()
+                crds::command!(
+                    "kubectl clusterrollout rollback {name} --revision {revision} --reason REASON",
+                    name = view.name(),
+                    revision
+                )
             );
             condition("Degraded", Some(true), "MemberUnhealthy", &text)
         }

@@ -55,7 +55,7 @@ pub(super) fn next_steps(waiting: &WaitingOn, target: CommandTarget<'_>, impact:
 
 /// Returns the suffix of an alert or a notification, which points to the steps and details that it has no room for.
 pub(crate) fn explain_hint(rollout: &RolloutName) -> String {
-    format!(". For details, run: kubectl clusterrollout explain {rollout}")
+    format!(". For details, run: {}", crds::command!("kubectl clusterrollout explain {rollout}", rollout))
 }
 
 struct Steps<'a> {
@@ -76,7 +76,7 @@ impl Steps<'_> {
 
     /// Adds an action on the rollout, whose name replaces `NAME`. The plugin's tests parse each `command` literal.
     fn rollout_action(self, purpose: &str, command: &str) -> Self {
-        let command = command.replace(" NAME", &format!(" {}", self.target.rollout));
+        let command = command.replace(" NAME", &crds::command!(" {rollout}", rollout = self.target.rollout));
         self.command(purpose, &command)
     }
 
@@ -88,9 +88,13 @@ impl Steps<'_> {
         let verb = action.verb();
         let command = match self.target.revision {
             Some(revision) => {
-                format!("kubectl clusterrollout {verb} NAME --revision {} --reason REASON", revision.short())
+                crds::command!(
+                    "kubectl clusterrollout {verb} NAME --revision {revision} --reason REASON",
+                    verb,
+                    revision = revision.short()
+                )
             }
-            None => format!("kubectl clusterrollout {verb} NAME --reason REASON"),
+            None => crds::command!("kubectl clusterrollout {verb} NAME --reason REASON", verb),
         };
         self.rollout_action(purpose, &command)
     }
@@ -100,13 +104,16 @@ impl Steps<'_> {
         let Some(member) = member else { return self };
         self.command(
             &format!("To see what else changed on cluster {member}"),
-            &format!("kubectl clusterrollout changes --cluster {member}"),
+            &crds::command!("kubectl clusterrollout changes --cluster {member}", member),
         )
     }
 
     /// Adds a command for the first of the members, whose name replaces `CLUSTER`.
     fn member_action(self, purpose: &str, command: &str, member: Option<&MemberName>) -> Self {
-        self.command(purpose, &command.replace("CLUSTER", member.map_or("CLUSTER", MemberName::as_str)))
+        self.command(
+            purpose,
+            &command.replace("CLUSTER", &crds::command!("{name}", name = member.map_or("CLUSTER", MemberName::as_str))),
+        )
     }
 
     /// Suggests a cordon, and says how far that reaches.
@@ -163,15 +170,16 @@ impl Steps<'_> {
             WaitingOn::HubUnreachable { .. } => {
                 self.advise("Check the API server and the controller's permission to watch it")
             }
-            WaitingOn::Paused { .. } => self.command("To resume", &format!("kubectl clusterrollout resume {rollout}")),
+            WaitingOn::Paused { .. } => self.command("To resume", &crds::command!("kubectl clusterrollout resume {rollout}", rollout)),
             WaitingOn::Approval { stage, step, revision, .. }
             | WaitingOn::FullUpdateApproval { stage, step, revision, .. } => {
-                let stage = if stage.is_empty() { String::new() } else { format!(" --stage {stage}") };
                 let revision = revision.short();
-                self.command(
-                    "To approve",
-                    &format!("kubectl clusterrollout approve {rollout}{stage} --step {step} --revision {revision}"),
-                )
+                let command = if stage.is_empty() {
+                    crds::command!("kubectl clusterrollout approve {rollout} --step {step} --revision {revision}", rollout, step, revision)
+                } else {
+                    crds::command!("kubectl clusterrollout approve {rollout} --stage {stage} --step {step} --revision {revision}", rollout, stage, step, revision)
+                };
+                self.command("To approve", &command)
             }
             WaitingOn::NeedsRetry { is_quarantined: false, member, .. } => self
                 .advise("If the clusters recovered with the rollback, the revision is the likely cause. Otherwise look for an incident in what they share")
@@ -206,7 +214,7 @@ impl Steps<'_> {
             WaitingOn::DegradedAfterSuccess { revision, .. } => self
                 .rollout_action(
                     "To roll back",
-                    &format!("kubectl clusterrollout rollback NAME --revision {} --reason REASON", revision.short()),
+                    &crds::command!("kubectl clusterrollout rollback NAME --revision {revision} --reason REASON", revision = revision.short()),
                 )
                 .run_action("To measure again", Retry),
             // A retry is possible but bad advice: it rolls out a revision that some clusters could not roll back from.

@@ -147,7 +147,8 @@ async fn report_problem(State(service): State<EnrollmentService>, body: Bytes) -
         Err(ApiError::Unauthorized(_)) => {
             let Some(member) = claimed_member(&service.hub_cache, &token) else { return Ok(StatusCode::NO_CONTENT) };
             let message = format!(
-                "the agent has no valid certificate, and its enrollment token has expired or was already used. To create a new token, run: kubectl clusterrollout enroll {member}"
+                "the agent has no valid certificate, and its enrollment token has expired or was already used. To create a new token, run: {}",
+                crds::command!("kubectl clusterrollout enroll {member}", member)
             );
             (member, AgentProblem::new(ProblemReason::EnrollmentFailed, &message))
         }
@@ -249,7 +250,8 @@ impl EnrollmentService {
         }
         if previous.as_ref().is_some_and(|previous| previous.token == account.uid) {
             return Err(ApiError::Forbidden(format!(
-                "the token has already been used. To create a new one, run: kubectl clusterrollout enroll {member}"
+                "the token has already been used. To create a new one, run: {}",
+                crds::command!("kubectl clusterrollout enroll {member}", member)
             )));
         }
         let object = self.read_member(member).await?;
@@ -257,7 +259,8 @@ impl EnrollmentService {
         let audience = member_audience(object.metadata.uid.as_deref().unwrap_or_default());
         if self.review_token(token, &audience).await?.username.is_none() {
             return Err(ApiError::Forbidden(format!(
-                "the token was not created for the current MemberCluster '{member}', which may have been recreated. To create a new token, run: kubectl clusterrollout enroll {member}"
+                "the token was not created for the current MemberCluster '{member}', which may have been recreated. To create a new token, run: {}",
+                crds::command!("kubectl clusterrollout enroll {member}", member)
             )));
         }
         let current = {

@@ -49,7 +49,8 @@ pub(crate) fn require_agent_member<'a>(
 ) -> Result<&'a MemberCluster, ApiError> {
     let Some(object) = object else {
         return Err(ApiError::Forbidden(format!(
-            "MemberCluster '{name}' not found on the hub; to add this cluster, run: kubectl clusterrollout enroll {name}"
+            "MemberCluster '{name}' not found on the hub; to add this cluster, run: {}",
+            crds::command!("kubectl clusterrollout enroll {name}", name)
         )));
     };
     let problem = match ineligibility(object) {
@@ -58,7 +59,8 @@ pub(crate) fn require_agent_member<'a>(
         Some(RevocationCause::Agentless) => "has connection.type Kubeconfig. To use an agent, change the type to Agent",
     };
     Err(ApiError::Forbidden(format!(
-        "MemberCluster '{name}' {problem}, then run: kubectl clusterrollout enroll {name}"
+        "MemberCluster '{name}' {problem}, then run: {}",
+        crds::command!("kubectl clusterrollout enroll {name}", name)
     )))
 }
 
@@ -90,7 +92,8 @@ pub(crate) fn check_certificate(hub_cache: &SharedHub, mirror: &SharedMirror, pe
     Err(ApiError::Forbidden(match record.map_or(Some(RevocationCause::Deleted), |record| record.revoked) {
         Some(cause) => cause.message(name),
         None => format!(
-            "this certificate was revoked, or cluster '{name}' was enrolled again. To get a new certificate, run: kubectl clusterrollout enroll {name}"
+            "this certificate was revoked, or cluster '{name}' was enrolled again. To get a new certificate, run: {}",
+            crds::command!("kubectl clusterrollout enroll {name}", name)
         ),
     }))
 }

@@ -57,16 +57,22 @@ impl Deployer {
     fn list_render_commands(&self, rollouts: &[String], arguments: &AdoptArguments) -> Vec<String> {
         let flags = format_flags(&arguments.targets);
         let format = |name: &str, source: &str| {
-            let file = quote(&format!("{name}-rollout.yaml"));
-            format!("kubectl clusterrollout render {} {source} {flags} --output-file {file}", quote(name))
+            let render = crds::command!("kubectl clusterrollout render {name}", name);
+            let output = crds::command!("--output-file {name}-rollout.yaml", name);
+            format!("{render} {source} {flags} {output}")
         };
         if let Self::Helm { namespace, release } = self {
             let name = release.replace('.', "-");
-            let renamed = if name == *release { String::new() } else { format!(" --release-name {}", quote(release)) };
-            return vec![format(&name, &format!("--chart CHART -f VALUES{renamed} -n {}", quote(namespace)))];
+            let source = if name == *release {
+                crds::command!("--chart CHART -f VALUES -n {namespace}", namespace)
+            } else {
+                crds::command!("--chart CHART -f VALUES --release-name {release} -n {namespace}", release, namespace)
+            };
+            return vec![format(&name, &source)];
         }
         // Without force, the first change to a field that kubectl has set is rejected.
-        let source = format!("--path MANIFESTS -n {} --force-conflicts", arguments.namespace);
+        let source =
+            crds::command!("--path MANIFESTS -n {namespace} --force-conflicts", namespace = arguments.namespace);
         rollouts.iter().map(|name| format(name, &source)).collect()
     }
 }
@@ -106,17 +112,9 @@ fn format_flags(options: &TargetOptions) -> String {
         ("--strategy", strategy.clone().unwrap_or_default()),
     ];
     let given = values.iter().filter(|(_, value)| !value.is_empty());
-    let mut flags: Vec<String> = given.map(|(flag, value)| format!("{flag} {}", quote(value))).collect();
+    let mut flags: Vec<String> = given.map(|(flag, value)| crds::command!("{flag} {value}", flag, value)).collect();
     flags.extend(no_analysis.then(|| "--no-analysis".to_owned()));
     flags.join(" ")
-}
-
-/// Quotes a word for a POSIX shell, if it needs that. Anyone who may edit a workload can choose its release name.
-fn quote(word: &str) -> String {
-    if word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./=,:%".contains(&byte)) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]
@@ -167,6 +165,14 @@ mod tests {
                 assert_eq!(render.force_conflicts, deployer == Deployer::ClientSideApply);
             }
         }
-        assert_eq!([quote("env in (a,b)"), quote("a';b")], ["'env in (a,b)'", r"'a'\'';b'"]);
+    }
+
+    #[test]
+    fn rule_99_release_name_from_an_annotation_stays_one_word() {
+        let line = ["plugin", "adopt", "-n", "shop", "-l", "env in (a)"];
+        let Command::Adopt(adopt) = Arguments::parse_from(line).command else { unreachable!() };
+        let expected = "kubectl clusterrollout render 'a; b' --chart CHART -f VALUES -n shop -l 'env in (a)' \
+                        --output-file 'a; b'-rollout.yaml";
+        assert_eq!(helm("a; b").list_render_commands(&[], &adopt), [expected]);
     }
 }

@@ -73,11 +73,13 @@ fn list_removed_images(
     let images: Vec<String> = payload.images().into_iter().filter(|image| contains(image, text)).collect();
     ensure!(
         !images.is_empty(),
-        "revision {label} does not set the image, so it may be the fix. To see where the image runs, run: kubectl clusterrollout get {name}"
+        "revision {label} does not set the image, so it may be the fix. To see where the image runs, run: {}",
+        crds::command!("kubectl clusterrollout get {name}", name)
     );
     let Some(predecessor) = find_predecessor(status, rejected) else {
         bail!(
-            "{label} is the first revision, and the state before it may have the image too. Release a fix, or run: kubectl clusterrollout rollback {name} --reason REASON"
+            "{label} is the first revision, and the state before it may have the image too. Release a fix, or run: {}",
+            crds::command!("kubectl clusterrollout rollback {name} --reason REASON", name)
         );
     };
     ensure!(predecessor != rejected, "{label} has no earlier state to return to. Release a fix.");
@@ -127,9 +129,12 @@ fn suggest_fix(history: &RolloutHistory, may_have_image: impl Fn(&Payload) -> bo
     let mut revisions = succeeded.map(|run| &run.revision).filter(|one| !history.quarantined_revisions.contains(one));
     match revisions.find(|one| history.payloads.get(one).is_some_and(|payload| !may_have_image(payload))) {
         Some(revision) => format!(
-            "Release a fix, or run: kubectl clusterrollout undo {} --to-revision {}",
-            history.rollout,
-            revision.short()
+            "Release a fix, or run: {}",
+            crds::command!(
+                "kubectl clusterrollout undo {name} --to-revision {revision}",
+                name = history.rollout,
+                revision = revision.short()
+            )
         ),
         None => "Release a fix.".to_owned(),
     }

@@ -104,7 +104,11 @@ pub(super) fn judge_replicas(namespace: &str, ready: i32, desired: i32) -> Findi
         "Restore replicaCount in the rollout-hub chart.".to_owned()
     } else {
         format!(
-            "To find the cause, run: kubectl -n {namespace} describe pods -l app.kubernetes.io/name=global-controller"
+            "To find the cause, run: {}",
+            crds::command!(
+                "kubectl -n {namespace} describe pods -l app.kubernetes.io/name=global-controller",
+                namespace
+            )
         )
     };
     verdict.of("controller", format!("{ready} of {desired} replicas are ready in namespace {namespace}")).with_fix(fix)
@@ -233,12 +237,18 @@ fn judge_connection(member: &MemberCluster) -> MemberFinding {
         return ("no status yet".to_owned(), Verdict::Warning.of("members", "").with_fix("Run the check again."));
     };
     let is_registered = member.status.as_ref().is_some_and(|status| status.agent_version.is_some());
-    let mut fix = format!("For details, read the agent's log, and run: kubectl describe membercluster {name}");
+    let mut fix = format!(
+        "For details, read the agent's log, and run: {}",
+        crds::command!("kubectl describe membercluster {name}", name)
+    );
     let verdict = match (condition.status.as_str(), Reason::from(condition.reason.as_str())) {
         ("True", _) if blocked.is_none() => return ("reachable".to_owned(), Verdict::Passed.of("members", "")),
         // A cluster that rollouts reach only through `location: Hub` never has an agent.
         (_, Reason::NeverConnected | Reason::Unknown) if !is_registered => {
-            fix = format!("Unless it is only used with location: Hub, run: kubectl clusterrollout enroll {name}");
+            fix = format!(
+                "Unless it is only used with location: Hub, run: {}",
+                crds::command!("kubectl clusterrollout enroll {name}", name)
+            );
             Verdict::Warning
         }
         (_, Reason::DuplicateIgnored) => Verdict::Warning,
@@ -274,15 +284,21 @@ fn judge_member_certificate(name: &str, validity: CertificateValidity, now: Time
         return ("current".to_owned(), Verdict::Passed.of("agent certificates", ""));
     }
     let finding = Verdict::Failed.of("agent certificates", format_expiry(validity.not_after, now));
-    let fix =
-        format!("Search the agent's log for \"certificate\". To replace it, run: kubectl clusterrollout enroll {name}");
+    let fix = format!(
+        "Search the agent's log for \"certificate\". To replace it, run: {}",
+        crds::command!("kubectl clusterrollout enroll {name}", name)
+    );
     ("not renewed".to_owned(), finding.with_fix(fix))
 }
 
 fn judge_privileged_namespaces(namespaces: &[String]) -> MemberFinding {
     let message = format!("rollouts can run privileged pods in {}", format_names(namespaces));
     let fix = format!(
-        "Agents read the level every 10 minutes. To set it, run in each cluster: kubectl label namespace NAME {POD_SECURITY_ENFORCE_LABEL}=baseline"
+        "Agents read the level every 10 minutes. To set it, run in each cluster: {}",
+        crds::command!(
+            "kubectl label namespace NAME {POD_SECURITY_ENFORCE_LABEL}=baseline",
+            POD_SECURITY_ENFORCE_LABEL
+        )
     );
     ("no level enforced".to_owned(), Verdict::Warning.of("pod security", message).with_fix(fix))
 }

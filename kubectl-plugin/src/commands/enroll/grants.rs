@@ -100,10 +100,15 @@ pub(super) async fn warn_of_manifest_rollouts(name: &str, member_access: &Connec
     let output = run_in_member(member_access, &get).await.unwrap_or_default();
     let rollouts = crate::output::sanitize_line(String::from_utf8_lossy(&output).trim());
     if !rollouts.is_empty() {
+        let names = rollouts.split_whitespace();
         eprintln!(
             "Warning: {name}: these rollouts may need more than the preset images, also to roll back: {rollouts}\n\
-            To grant it, run: kubectl get csro {rollouts} -o yaml | kubectl clusterrollout permissions -f - --apply --contexts {}",
-            member_access.context.as_deref().unwrap_or("CONTEXT")
+            To grant it, run: {}",
+            crds::command!(
+                "kubectl get csro {names} -o yaml | kubectl clusterrollout permissions -f - --apply --contexts {context}",
+                context = member_access.context.as_deref().unwrap_or("CONTEXT"),
+                ..names
+            )
         );
     }
 }

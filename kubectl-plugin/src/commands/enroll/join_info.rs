@@ -118,7 +118,8 @@ pub(super) async fn wait_for_controller(
         Err(error) => format!("its pods cannot be listed ({error})"),
     };
     bail!(
-        "the controller in hub namespace {namespace} is not ready after {wait_seconds}s: {cause}. For details, run: kubectl describe -n {namespace} statefulset,pod -l {selector}"
+        "the controller in hub namespace {namespace} is not ready after {wait_seconds}s: {cause}. For details, run: {}",
+        crds::command!("kubectl describe -n {namespace} statefulset,pod -l {selector}", namespace, selector)
     )
 }
 

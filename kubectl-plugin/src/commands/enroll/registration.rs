@@ -37,8 +37,12 @@ pub(super) async fn create_or_update_member(
         .is_some_and(|existing| existing.spec.connection.connection_type == ConnectionType::Kubeconfig);
     if is_agentless && connection.is_none() {
         bail!(
-            "cluster {name} is agentless; add --agentless to replace its kubeconfig. To switch to an agent, first run: \
-            kubectl patch membercluster {name} --type=json --patch='[{{\"op\": \"remove\", \"path\": \"/spec/connection\"}}]'"
+            "cluster {name} is agentless; add --agentless to replace its kubeconfig. To switch to an agent, first run: {}",
+            crds::command!(
+                "kubectl patch membercluster {name} --type=json --patch={patch}",
+                name,
+                patch = r#"[{"op": "remove", "path": "/spec/connection"}]"#
+            )
         );
     }
     let Some(existing) = existing else {
@@ -150,7 +154,9 @@ pub(super) async fn wait_for_agent(
     }
     eprintln!(
         "{name}: timed out after {wait_seconds}s waiting for the agent to connect with its new certificate. In the member cluster, \
-        check kubectl -n {namespace} get pods and kubectl -n {namespace} logs daemonset/cluster-agent"
+        check {} and {}",
+        crds::command!("kubectl -n {namespace} get pods", namespace),
+        crds::command!("kubectl -n {namespace} logs daemonset/cluster-agent", namespace)
     );
     Ok(ExitCode::from(EXIT_TIMEOUT))
 }

@@ -53,8 +53,9 @@ pub(super) async fn check_name(
     if bound != actual {
         bail!(
             "member {name} is cluster ID {}, but the kubeconfig leads to cluster ID {actual}; nothing was changed. Choose \
-            another name. If the cluster was rebuilt, first run: kubectl clusterrollout rebind {name} --cluster-id {actual}",
-            sanitize_line(&bound)
+            another name. If the cluster was rebuilt, first run: {}",
+            sanitize_line(&bound),
+            crds::command!("kubectl clusterrollout rebind {name} --cluster-id {actual}", name, actual)
         );
     }
     Ok(NameHolder::NoOtherCluster)
@@ -69,7 +70,8 @@ async fn check_owner(hub: &HubClient, member_access: &Connection, namespace: &st
         bail!(
             "the cluster is already member {owner} (cluster ID {cluster_id}); nothing was changed. If it is a clone of that \
             member, first delete ConfigMap {namespace}/{FENCES_CONFIG_MAP} in the clone. To rename the member, first run: \
-            kubectl delete membercluster {owner}"
+            {}",
+            crds::command!("kubectl delete membercluster {owner}", owner)
         );
     }
     Ok(())
@@ -134,7 +136,12 @@ pub(super) async fn check_secret(
     if !stored.clusters.iter().filter_map(|entry| entry.cluster.as_ref()).any(is_same) {
         bail!(
             "the kubeconfig of member {name} has another server or CA; nothing was changed. Choose another name. To replace \
-            the kubeconfig, first run: kubectl --namespace {REMOTE_AGENT_NAMESPACE} delete secret {secret}"
+            the kubeconfig, first run: {}",
+            crds::command!(
+                "kubectl --namespace {REMOTE_AGENT_NAMESPACE} delete secret {secret}",
+                REMOTE_AGENT_NAMESPACE,
+                secret
+            )
         );
     }
     Ok(())

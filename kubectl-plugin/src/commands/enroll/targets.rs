@@ -82,7 +82,10 @@ pub(super) fn summarize(results: &[(&Target, Result<ExitCode>)]) -> ExitCode {
     }
     println!("{} of {} clusters succeeded", results.len() - remaining.len(), results.len());
     if !remaining.is_empty() && remaining.len() < results.len() {
-        eprintln!("Fix the errors above, and run the command again with --contexts {}", remaining.join(","));
+        eprintln!(
+            "Fix the errors above, and run the command again with {}",
+            crds::command!("--contexts {list}", list = remaining.join(","))
+        );
     }
     exit_code
 }

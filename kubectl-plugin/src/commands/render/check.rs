@@ -13,8 +13,9 @@ pub(super) fn compare(original: &Value, rendered: &Value, path: &Path) -> Result
     let path = path.display();
     ensure!(
         differences.is_empty(),
-        "{path} is out of date:\n  {}\nRun kubectl clusterrollout render --update {path}, and commit the result.",
-        differences.join("\n  ")
+        "{path} is out of date:\n  {}\nRun {}, and commit the result.",
+        differences.join("\n  "),
+        crds::command!("kubectl clusterrollout render --update {path}", path)
     );
     eprintln!("{path} is up to date");
     Ok(())

@@ -56,7 +56,9 @@ pub(super) fn describe_outcome(name: &str, target: &Target<'_>, result: WaitResu
     let waiting =
         hold.or(target.waiting.as_ref()).filter(|_| matches!(result, WaitResult::Failed | WaitResult::Unfinished));
     let cause = waiting.map(|waiting| format!(" ({}): {}", waiting.reason, waiting.message_with_steps()));
-    let cause = cause.unwrap_or_else(|| format!(". For details, run: kubectl clusterrollout explain {name}"));
+    let cause = cause.unwrap_or_else(|| {
+        format!(". For details, run: {}", crds::command!("kubectl clusterrollout explain {name}", name))
+    });
     let failed = |message: String| (EXIT_FAILED, "Failed".to_owned(), message);
     let (code, summary, message) = match result {
         WaitResult::Succeeded if stage.is_empty() => {
@@ -85,7 +87,8 @@ pub(super) fn describe_outcome(name: &str, target: &Target<'_>, result: WaitResu
             failed(format!("stage {stage} of rollout {name} was skipped because it had no clusters"))
         }
         WaitResult::StageUnconfirmed => failed(format!(
-            "{subject} succeeded, but the status does not show that stage {stage} ran. To find the run, use: kubectl clusterrollout history {name}"
+            "{subject} succeeded, but the status does not show that stage {stage} ran. To find the run, use: {}",
+            crds::command!("kubectl clusterrollout history {name}", name)
         )),
     };
     let reason = waiting.map(|waiting| waiting.reason.to_string()).unwrap_or_default();

@@ -142,5 +142,8 @@ fn describe_cluster_label(
     let value = if own.contains(member.as_str()) { own } else { "VALUE" };
     let value =
         if value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) { value } else { "VALUE" };
-    found.with_remedy(&remedy, Some(format!("kubectl label --overwrite membercluster {member} {key}={value}")))
+    found.with_remedy(
+        &remedy,
+        Some(crds::command!("kubectl label --overwrite membercluster {member} {key}={value}", member, key, value)),
+    )
 }

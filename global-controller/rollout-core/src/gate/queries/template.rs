@@ -187,7 +187,7 @@ impl UnresolvedPlaceholder {
         match self {
             Self::Label(key) => Diagnosis::new(format!("cluster {member} has no value for label {key}")).with_remedy(
                 "Correct the query, or run",
-                Some(format!("kubectl label --overwrite membercluster {member} {key}=VALUE")),
+                Some(crds::command!("kubectl label --overwrite membercluster {member} {key}=VALUE", member, key)),
             ),
             Self::ForeignNamespace(name) => Diagnosis::new(format!("the payload has no object in namespace {name}"))
                 .with_remedy("A Job or web check can only use a namespace of the payload", None),
