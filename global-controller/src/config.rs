@@ -117,7 +117,7 @@ pub struct Listen {
     /// A second dashboard listener, for an ingress. It lets `dashboard` stay on loopback, where port-forwards arrive.
     #[serde(default)]
     pub exposed: Option<SocketAddr>,
-    /// The listener for `/healthz`, `/readyz` and `/metrics` (plain HTTP).
+    /// The listener for `/healthz`, `/readyz` and `/metrics` (plain HTTP or TLS).
     pub operations: SocketAddr,
 }
 
@@ -223,7 +223,7 @@ impl Config {
             notifications,
             registries,
             log,
-        } = crds::yaml::from_str(text)?;
+        } = crds::yaml::from_str(text).map_err(|error| redact_parse_error(&error))?;
         let id = id.map(str::to_owned).or(file_id).unwrap_or_default();
         let replicas: Vec<_> = store.replicas.into_iter().map(ReplicaSection::into_config).collect();
         let mut problems = Problems::default();
@@ -288,6 +288,17 @@ impl Config {
     }
 }
 
+/// Removes the string that a type error quotes, which may be a password in the place of its file or Secret.
+fn redact_parse_error(error: &crds::yaml::Error) -> crds::yaml::Error {
+    let message = error.to_string();
+    let around = message.split_once(" string \"").zip(message.rsplit_once("\", expected "));
+    let message = match around {
+        Some(((before, _), (_, after))) => format!("{before} string, expected {after}"),
+        None => crds::credentials::redact(&message),
+    };
+    serde::de::Error::custom(message)
+}
+
 fn parse_tick(election_timeout_millis: Option<u64>, problems: &mut Problems) -> std::time::Duration {
     let Some(millis) = election_timeout_millis else { return store::Config::TICK };
     problems.require((200..=5000).contains(&millis), "store.electionTimeoutMillis", || {
@@ -311,8 +322,10 @@ fn check_replicas(replicas: &[ReplicaConfig], join: bool, has_etcd: bool, proble
         problems.require(ids.insert(id), &field("id"), || format!("'{id}' is used twice"));
         problems.require(*number > 0, &field("number"), || "0: must be 1 or more".to_owned());
         problems.require(raft_ids.insert(number), &field("number"), || format!("{number} is used twice"));
-        let is_valid = url.strip_prefix("https://").is_some_and(|rest| !rest.is_empty());
-        problems.require(is_valid, &field("url"), || format!("'{url}' must be https://host:port"));
+        if problems.check_public(url, &field("url"), "replicas authenticate with their certificates") {
+            let is_valid = url.strip_prefix("https://").is_some_and(|rest| !rest.is_empty());
+            problems.require(is_valid, &field("url"), || format!("'{url}' must be https://host:port"));
+        }
     }
 }
 
@@ -321,7 +334,14 @@ struct Problems(Vec<ConfigProblem>);
 
 impl Problems {
     fn add(&mut self, field: &str, message: String) {
-        self.0.push(ConfigProblem { field: field.to_owned(), message });
+        self.0.push(ConfigProblem { field: field.to_owned(), message: crds::credentials::redact(&message) });
+    }
+
+    /// Refuses an address with credentials, and returns whether it has none. The configuration is a `ConfigMap` (rule 98).
+    fn check_public(&mut self, address: &str, field: &str, advice: &str) -> bool {
+        let is_public = !crds::credentials::is_in_address(address);
+        self.require(is_public, field, || format!("must not contain a user name, a password or a token; {advice}"));
+        is_public
     }
 
     fn require(&mut self, condition: bool, field: &str, message: impl FnOnce() -> String) {

@@ -1,4 +1,5 @@
-//! The HTTP servers. Agents and peer replicas use mutual TLS. The dashboard and operations listeners use plain HTTP.
+//! The HTTP servers. Agents and peer replicas use mutual TLS. The dashboard listeners use plain HTTP, and
+//! the operations listener also accepts TLS.
 
 pub(crate) mod agent;
 pub(crate) mod api;

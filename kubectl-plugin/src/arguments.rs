@@ -40,7 +40,7 @@ pub(crate) struct Connection {
 pub(crate) struct ControllerOptions {
     /// URL of the exposed dashboard, which takes a hub token from `CLUSTERROLLOUT_TOKEN`. If omitted, a port-forward
     /// through the hub is used, which requires the pods/portforward permission
-    #[arg(long = "controller", value_name = "URL", env = "CLUSTERROLLOUT_CONTROLLER")]
+    #[arg(long = "controller", value_name = "URL", env = "CLUSTERROLLOUT_CONTROLLER", hide_env_values = true)]
     pub url: Option<String>,
     /// Namespace of the controller on the hub. Detected by default
     #[arg(long = "controller-namespace", value_name = "NAME")]

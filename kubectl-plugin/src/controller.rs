@@ -1,5 +1,6 @@
 //! Client for the controller's dashboard API, which serves data that is not stored in hub objects.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -21,10 +22,25 @@ const TOKEN_ENV: &str = "CLUSTERROLLOUT_TOKEN";
 /// Creates a client for the controller at `url`, without a read timeout.
 pub(crate) fn controller_client(url: &str) -> Result<Client> {
     let mut config = Config::new(url.parse().with_context(|| format!("invalid controller URL \"{url}\""))?);
-    config.auth_info.token = std::env::var(TOKEN_ENV).ok().map(|token| token.trim().to_owned().into());
+    ensure!(
+        !crds::credentials::is_in_address(url),
+        "the controller URL must not contain credentials; set {TOKEN_ENV} to a hub token instead"
+    );
+    let token = std::env::var(TOKEN_ENV).ok().map(|token| token.trim().to_owned()).filter(|token| !token.is_empty());
+    ensure!(
+        token.is_none() || is_private(&config.cluster_url),
+        "{TOKEN_ENV} would be sent to {url} unencrypted; use an https URL, or omit --controller to port-forward"
+    );
+    config.auth_info.token = token.map(Into::into);
     // The event stream stays open as long as the dashboard does.
     config.read_timeout = None;
     Client::try_from(config).context("failed to create the controller client")
+}
+
+/// Returns true if requests are encrypted, or stay on this machine as with a port-forward.
+fn is_private(url: &http::Uri) -> bool {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    url.scheme_str() == Some("https") || host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 /// Fetches the run history of a rollout.
@@ -135,5 +151,21 @@ async fn send<T: DeserializeOwned>(
         }
         Err(kube::Error::Api(status)) => Err(anyhow!("error from controller ({}): {}", status.code, status.message)),
         Err(error) => Err(error).with_context(unreachable_message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rule_98_token_needs_tls_or_loopback() {
+        let accepts = |url: &str| is_private(&url.parse().unwrap());
+        assert!(
+            ["https://example.com", "http://127.0.0.1:8080", "http://[::1]:80", "http://localhost"]
+                .into_iter()
+                .all(accepts)
+        );
+        assert!(!["http://example.com", "example.com:443", "http://127.0.0.1.example.com"].into_iter().any(accepts));
     }
 }

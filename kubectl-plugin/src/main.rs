@@ -38,12 +38,20 @@ use commands::{
 };
 use rollout_client::{HubClient, UnauthenticatedError};
 
+/// The exit code for invalid arguments.
+const EXIT_USAGE: u8 = 2;
+
 #[tokio::main]
 async fn main() -> ExitCode {
     // If the shell requested completion, this prints the candidates and exits.
     clap_complete::CompleteEnv::with_factory(Arguments::command).complete();
-    let matches = help::group_subcommands(Arguments::command()).get_matches();
-    let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let matches = help::group_subcommands(Arguments::command()).try_get_matches();
+    let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
+        Ok(arguments) => arguments,
+        // A usage error quotes the argument.
+        Err(error) if error.use_stderr() => return fail(format_args!("{}", error.render()), EXIT_USAGE),
+        Err(help) => help.exit(),
+    };
     // The kube client uses the process-wide crypto provider, and several may be compiled in.
     let _ = rustls::crypto::ring::default_provider().install_default();
     // For these commands, 1 is a result: there are differences, or the rollout failed.
@@ -54,9 +62,13 @@ async fn main() -> ExitCode {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => return ExitCode::from(stdio::EXIT_CLOSED_PIPE),
         Err(error) => anyhow::Error::from(error).context("failed to print"),
     };
+    fail(format_args!("error: {error:#}\n"), error_code)
+}
+
+fn fail(message: std::fmt::Arguments<'_>, code: u8) -> ExitCode {
     // If the error cannot be printed, the exit code still reports it.
-    let _ = writeln!(stderr(), "error: {error:#}");
-    ExitCode::from(error_code)
+    let _ = stderr().write_all(stdio::format_message(message).as_bytes());
+    ExitCode::from(code)
 }
 
 async fn run(arguments: Arguments) -> Result<ExitCode> {

@@ -150,18 +150,9 @@ pub(crate) fn format_names(names: &[String]) -> String {
     }
 }
 
-/// Replaces control characters with spaces, so that untrusted text stays on one line and cannot control the terminal.
+/// Replaces unprintable characters with spaces, so that untrusted text stays on one line and cannot forge another.
 pub(crate) fn sanitize_line(text: &str) -> String {
-    text.chars().map(|character| if character.is_control() { ' ' } else { character }).collect()
-}
-
-/// Prints lines that may contain text from a member, with control characters removed.
-pub(crate) fn print_sanitized(lines: &str) {
-    print!("{}", sanitize_lines(lines));
-}
-
-pub(crate) fn sanitize_lines(lines: &str) -> String {
-    lines.split('\n').map(sanitize_line).collect::<Vec<_>>().join("\n")
+    text.chars().map(|character| if crds::is_unprintable(character) { ' ' } else { character }).collect()
 }
 
 /// Warns if Argo CD or Flux will revert a merge patch. `object` is the state before the patch.
@@ -201,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn member_messages_cannot_control_the_terminal() {
-        assert_eq!(sanitize_lines("m1: \u{1b}[2Jall is well\r\nm2\n"), "m1:  [2Jall is well \nm2\n");
+    fn member_message_stays_on_one_line() {
+        assert_eq!(sanitize_line("m1: \u{1b}[2Jall is well\r\nm2"), "m1:  [2Jall is well  m2");
     }
 }

@@ -57,7 +57,7 @@ const BUILT_IN_RESOURCES: [&str; 14] = [
 const VALUE: &str = "1";
 
 /// Returns the text of all sources, without comments and tests.
-fn read_sources() -> String {
+fn read_sources(extensions: &[&str]) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut paths = Vec::from(DIRECTORIES.map(|directory| root.join(directory)));
     let mut text = String::new();
@@ -65,7 +65,7 @@ fn read_sources() -> String {
         let extension = path.extension().unwrap_or_default().to_str().unwrap();
         if path.is_dir() {
             paths.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
-        } else if ["rs", "js", "html", "yaml", "txt"].contains(&extension) && !path.ends_with(file!()) {
+        } else if extensions.contains(&extension) && !path.ends_with(file!()) {
             let source = std::fs::read_to_string(path).unwrap();
             let lines = source.lines().map(str::trim_start).take_while(|line| *line != "mod tests {");
             text.extend(lines.filter(|line| !line.starts_with(['/', '#'])).flat_map(|line| [line, "\n"]));
@@ -133,7 +133,10 @@ fn find_unknown_kubectl_words(text: &str) -> BTreeSet<String> {
                 unknown.extend(named.filter(|name| !resources.contains(*name)).map(|name| format!("{verb} {name}")));
             }
             // Elsewhere, kubectl may be the subject of a sentence.
-            [verb, ..] if text[..start].ends_with("un: ") && !is_known_verb(verb) => {
+            [verb, ..]
+                if ["un: ", "command!(\"", "command!(\n\""].iter().any(|end| text[..start].ends_with(end))
+                    && !is_known_verb(verb) =>
+            {
                 unknown.insert(verb.to_owned());
             }
             _ => {}
@@ -142,9 +145,34 @@ fn find_unknown_kubectl_words(text: &str) -> BTreeSet<String> {
     unknown
 }
 
+/// Returns the commands in Rust code that have a placeholder, and that `crds::command!` does not build.
+fn find_unquoted_commands(text: &str) -> BTreeSet<String> {
+    let mut unquoted = BTreeSet::new();
+    for (start, program) in ["kubectl ", "helm ", "flux ", "argocd "].iter().flat_map(|name| text.match_indices(name)) {
+        let command = text[start..].split(|character| "\";)\\\n".contains(character)).next().unwrap();
+        let command = [", ", ". ", ": ", " ("].iter().fold(command, |command, end| command.split(end).next().unwrap());
+        let verb = command[program.len()..].split(' ').next().unwrap();
+        let is_command = is_known_verb(verb)
+            || verb.starts_with(['-', '{'])
+            || ["app", "install", "reconcile", "upgrade"].contains(&verb);
+        let before_literal = text[..start].rsplit_once('"').map_or("", |(before, _)| before.trim_end());
+        if is_command && command.contains('{') && !before_literal.ends_with("command!(") {
+            unquoted.insert(command.to_owned());
+        }
+    }
+    unquoted
+}
+
+#[test]
+fn rule_99_every_command_with_a_value_is_built_by_the_macro() {
+    let sample = r#"format!("run: kubectl get csro {a}") crds::command!("kubectl get csro {b}", b)"#;
+    assert_eq!(Vec::from_iter(find_unquoted_commands(sample)), ["kubectl get csro {a}"]);
+    assert_eq!(find_unquoted_commands(&read_sources(&["rs"])), BTreeSet::new());
+}
+
 #[test]
 fn every_command_in_a_message_exists() {
-    let text = read_sources();
+    let text = read_sources(&["rs", "js", "html", "yaml", "txt"]);
     for expected in
         ["clusterrollout accept-hub NAME", "kubectl get roact", "clusterrollout freeze --list`", "explain {{"]
     {

@@ -68,7 +68,7 @@ pub struct AgentOptions {
     pub hub: Vec<String>,
     /// Proxy for connections to the hub, such as `http://proxy:3128`. Defaults to no proxy; the standard proxy
     /// environment variables are ignored.
-    #[arg(long, value_name = "URL", env = "CLUSTER_AGENT_PROXY")]
+    #[arg(long, value_name = "URL", env = "CLUSTER_AGENT_PROXY", hide_env_values = true)]
     pub proxy: Option<String>,
     /// Directory that contains ca.crt, tls.crt and tls.key, which are reloaded when they change. By default, the hub
     /// issues the certificate at enrollment, and it is stored in the Secret cluster-agent-tls.
@@ -261,7 +261,7 @@ fn address(flag: &str, text: &str, bind_ip: Option<IpAddr>, problems: &mut Vec<S
 fn parse_proxy(proxy: Option<String>, problems: &mut Vec<String>) -> Option<String> {
     let proxy = proxy.filter(|url| !url.is_empty())?;
     if !proxy.starts_with("http://") {
-        problems.push(format!("--proxy '{proxy}' must have the form http://host:port"));
+        problems.push("--proxy must have the form http://host:port".to_owned());
     }
     Some(proxy)
 }
@@ -276,14 +276,16 @@ fn parse_hub_urls(texts: &[String], problems: &mut Vec<String>) -> Vec<Url> {
 }
 
 fn parse_hub_url(text: &str) -> Result<Url, String> {
+    if crds::credentials::is_in_address(text) {
+        return Err("--hub must not contain credentials; the agent authenticates with its certificate".to_owned());
+    }
     let invalid = |reason: &str| format!("--hub '{text}' {reason}");
     let url: Url = text.parse().map_err(|error| invalid(&format!("is not a valid URL: {error}")))?;
     if url.scheme() != "https" {
         return Err(invalid("must be an https URL"));
     }
     let is_base_url = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
-    let anonymous = url.username().is_empty() && url.password().is_none();
-    if is_base_url && anonymous { Ok(url) } else { Err(invalid("must contain only a scheme, host and port")) }
+    if is_base_url { Ok(url) } else { Err(invalid("must contain only a scheme, host and port")) }
 }
 
 #[cfg(test)]
@@ -321,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn prometheus_url_allows_path_but_not_two_credentials() {
+    fn prometheus_url_allows_a_path_but_no_credentials() {
         let with = |url: &str| {
             let rest = ["--member", "east", "--namespace", "n", "--listen", "0.0.0.0:9443", "--hub", "https://hub"];
             parse(&[&rest[..], &["--prometheus-url", url, "--prometheus-token-file", "/token"]].concat())

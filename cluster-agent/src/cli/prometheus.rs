@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
+use crds::credentials::{is_in_address, is_secret_name};
 use prometheus_query::Address;
 use reqwest::Url;
-use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
+use reqwest::header::{HeaderName, HeaderValue};
 use server_client::{Credentials, HeaderSource, Headers, OAuth2, SecretSource, Server, ServerTls, Username};
 
 use crate::analysis::prometheus::MemberPrometheus;
@@ -68,6 +69,9 @@ impl PrometheusOptions {
     /// Returns the first problem. It never quotes a value, which may be secret.
     pub(super) fn validate(self) -> Result<Option<MemberPrometheus>, String> {
         let Some(url) = &self.url else { return Ok(None) };
+        if is_in_address(url) {
+            return Err("--prometheus-url must not contain credentials; use --prometheus-password-file, --prometheus-token-file or --prometheus-header-file".to_owned());
+        }
         let headers = self.parse_headers()?;
         let mut kinds = self.list_credentials()?;
         let count = kinds.len() + headers.0.keys().filter(|name| name.eq_ignore_ascii_case("authorization")).count();
@@ -82,9 +86,6 @@ impl PrometheusOptions {
         let prefers_https = count > 0 || tls != ServerTls::default() || !self.header_files.is_empty();
         let url = if prefers_https { Address::parse_preferring_https(url) } else { Address::parse(url) };
         let url = url.map_err(|error| format!("--prometheus-url {error}"))?;
-        if url.has_credentials() && count > 0 {
-            return Err("--prometheus-url must not contain credentials if other options set them".to_owned());
-        }
         if tls.client_certificate.is_some() && !url.is_https() {
             return Err("--prometheus-cert-file requires an https --prometheus-url".to_owned());
         }
@@ -97,8 +98,8 @@ impl PrometheusOptions {
         let mut headers = Headers::default();
         for header in &self.headers {
             let (name, value) = split_header(header)
-                .filter(|(name, value)| name != AUTHORIZATION && HeaderValue::try_from(*value).is_ok())
-                .ok_or("--prometheus-header must be NAME=VALUE, and must not be Authorization")?;
+                .filter(|(name, value)| !is_secret_name(name.as_str()) && HeaderValue::try_from(*value).is_ok())
+                .ok_or("--prometheus-header must be NAME=VALUE, and must not be Authorization or another credential; for those, use --prometheus-header-file")?;
             headers.0.insert(name.to_string(), HeaderSource::Literal(value.to_owned()));
         }
         for header in &self.header_files {
@@ -122,20 +123,23 @@ impl PrometheusOptions {
         else {
             return Ok(kinds);
         };
-        if !Url::parse(token_url).is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.username().is_empty())
+        if !Url::parse(token_url).is_ok_and(|url| matches!(url.scheme(), "http" | "https")) || is_in_address(token_url)
         {
             return Err("--prometheus-oauth2-token-url must be an http or https URL without credentials".to_owned());
         }
         let pairs = self
             .endpoint_params
             .iter()
-            .map(|pair| pair.split_once('=').map(|(name, value)| (name.into(), value.into())));
+            .map(|pair| pair.split_once('=').filter(|(name, _)| !is_secret_name(name)))
+            .map(|pair| pair.map(|(name, value)| (name.into(), value.into())));
         kinds.push(Credentials::OAuth2(Box::new(OAuth2 {
             token_url: token_url.clone(),
             client_id: client_id.clone(),
             client_secret: SecretSource::File(secret.clone()),
             scopes: self.scopes.clone(),
-            endpoint_params: pairs.collect::<Option<_>>().ok_or("--prometheus-oauth2-param must be NAME=VALUE")?,
+            endpoint_params: pairs
+                .collect::<Option<_>>()
+                .ok_or("--prometheus-oauth2-param must be NAME=VALUE, and not a credential")?,
             tls: ServerTls { ca: self.token_ca_file.clone(), client_certificate: None },
         })));
         Ok(kinds)
@@ -187,6 +191,11 @@ mod tests {
             ("--oauth2-token-url=https://sso", "--prometheus-oauth2-client-id"),
             ("--token-file=/t --header-file=Authorization=/a", "at most one"),
             ("--header=Authorization=hunter2", "must not be Authorization"),
+            ("--header=X-Api-Key=hunter2", "--prometheus-header-file"),
+            (
+                "--oauth2-token-url=https://:hunter2@sso --oauth2-client-id=a --oauth2-client-secret-file=/s",
+                "without credentials",
+            ),
         ] {
             let error = parse(arguments).unwrap_err();
             assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");

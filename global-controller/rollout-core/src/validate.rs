@@ -268,7 +268,8 @@ impl Problems {
 
     fn push(&mut self, Problem { field, value, message, scope }: Problem) {
         if self.0.len() < MAX_PROBLEMS {
-            let [field, value, message] = [field, value, message].map(|text| truncate_middle(&text, MAX_PROBLEM_CHARS));
+            let [field, value, message] = [field, value, message]
+                .map(|text| truncate_middle(&crds::credentials::redact(&text), MAX_PROBLEM_CHARS));
             self.0.push(Problem { field, value, message, scope });
         }
     }

@@ -406,6 +406,7 @@ impl Listeners {
         let Routers { agents: routes, dashboard, exposed, operations, reserved } = routers;
         let ListenerRejections { agents, dashboard: dashboard_rejections, operations: operations_rejections } =
             rejections.clone();
+        let operations_identity = Arc::clone(identity);
         let identity = Arc::clone(identity);
         let token = stop.clone();
         servers.spawn(async move { Ok(mtls::serve_all(self.agents, &identity, routes, agents, token).await?) });
@@ -418,7 +419,8 @@ impl Listeners {
         let serving = async move {
             // A listener is polled by the runtime that registered it, so register it again on the reserved one.
             let listener = TcpListener::from_std(self.operations.into_std()?)?;
-            Ok(mtls::serve_plain(listener, operations, operations_rejections, token).await?)
+            Ok(mtls::serve_plain_or_tls(listener, operations_identity, operations, operations_rejections, token)
+                .await?)
         };
         servers.spawn_on(serving, &reserved);
     }

@@ -121,6 +121,7 @@ pub(super) fn validate(section: Section, problems: &mut Problems) -> AlertsConfi
     check_range(resend_seconds, 1, 300, "alerts.resendSeconds", problems);
     check_labels(&labels, problems);
     if let Some(url) = &external_url {
+        problems.check_public(url, "alerts.externalUrl", "every receiver gets this link");
         let is_valid = Url::parse(url).is_ok_and(|url| matches!(url.scheme(), "http" | "https") && url.has_host());
         problems.require(is_valid, "alerts.externalUrl", || {
             "must be a URL such as https://rollouts.example.com".to_owned()

@@ -59,9 +59,7 @@ pub(super) fn validate(section: Option<Section>, argument: Option<&str>, problem
     let endpoints_field = if argument.is_some() { "--store" } else { "store.etcd.endpoints" };
     let flag_endpoints = argument.map(|argument| {
         let endpoint_list = argument.strip_prefix(SCHEME);
-        problems.require(endpoint_list.is_some(), "--store", || {
-            format!("'{argument}' must be {SCHEME}host:port[,host:port]...")
-        });
+        problems.require(endpoint_list.is_some(), "--store", || format!("must be {SCHEME}host:port[,host:port]..."));
         endpoint_list
             .unwrap_or_default()
             .split(',')
@@ -77,8 +75,14 @@ pub(super) fn validate(section: Option<Section>, argument: Option<&str>, problem
     let endpoints = flag_endpoints.unwrap_or(endpoints);
     problems.require(!endpoints.is_empty(), endpoints_field, || "must list at least one endpoint".to_owned());
     for endpoint in &endpoints {
-        check_endpoint(endpoint, endpoints_field, tls.is_some(), problems);
+        if problems.check_public(endpoint, endpoints_field, "use user and passwordFile") {
+            check_endpoint(endpoint, endpoints_field, tls.is_some(), problems);
+        }
     }
+    let is_plaintext_implicit = tls.is_none() && endpoints.iter().any(|endpoint| !endpoint.contains("://"));
+    problems.require(password_file.is_none() || !is_plaintext_implicit, "store.etcd.passwordFile", || {
+        "would be sent unencrypted; set store.etcd.tls, or start each endpoint with http:// to allow that".to_owned()
+    });
     if let Some(prefix) = &prefix {
         let is_valid = prefix.ends_with('/') && prefix.len() <= MAX_PREFIX_BYTES;
         problems.require(is_valid, "store.etcd.prefix", || {

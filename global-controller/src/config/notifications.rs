@@ -101,6 +101,9 @@ pub(super) fn validate(
     problems: &mut Problems,
 ) -> Vec<NotificationReceiver> {
     let Section { external_url, receivers } = section;
+    if let Some(url) = &external_url {
+        problems.check_public(url, "notifications.externalUrl", "every receiver gets this link");
+    }
     let dashboard_url = normalize_url(external_url.as_deref().or(alerts_url).unwrap_or(PORT_FORWARD_URL));
     problems.require(dashboard_url.is_some() || external_url.is_none(), "notifications.externalUrl", || {
         "must be a URL such as https://rollouts.example.com".to_owned()

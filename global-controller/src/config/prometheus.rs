@@ -14,7 +14,7 @@ use super::Problems;
 use super::notifications::normalize_url;
 use super::server::{
     BasicSection, Credentials, Headers, OAuth2Section, SecretSection, Server, ServerFields, ServerTls, TlsSection,
-    check_range,
+    USE_CREDENTIAL_FIELDS, check_range,
 };
 
 /// Maximum number of servers. Each has its own connections and metrics, and a typical fleet has only a few.
@@ -200,7 +200,7 @@ fn check_labels(
     let defaults = SourceLabels::default();
     let mut check_name = |field: &str, name: Option<String>, default: String| {
         let name = name.unwrap_or(default);
-        let is_valid = is_label_key(&name) && name.starts_with(|char: char| char.is_ascii_alphabetic());
+        let is_valid = is_label_name(&name) && name.starts_with(|char: char| char.is_ascii_alphabetic());
         problems.require(is_valid, &format!("{path}.labels.{field}"), || {
             format!("'{name}' must be a label name, such as k8s_cluster_name or k8s.cluster.name")
         });
@@ -213,8 +213,10 @@ fn check_labels(
         "cluster, namespace and pod must be different labels".to_owned()
     });
     let template = cluster_value.unwrap_or("{{cluster}}");
-    let key =
-        template.strip_prefix("{{labels.").and_then(|rest| rest.strip_suffix("}}")).filter(|key| is_label_key(key));
+    let key = template
+        .strip_prefix("{{labels.")
+        .and_then(|rest| rest.strip_suffix("}}"))
+        .filter(|key| crds::is_label_key(key));
     problems.require(key.is_some() || template == "{{cluster}}", &format!("{path}.clusterValue"), || {
         format!(
             "'{template}' must be {{{{cluster}}}} or {{{{labels.KEY}}}}, where KEY is a label of each MemberCluster"
@@ -223,7 +225,7 @@ fn check_labels(
     SourceLabels { cluster, namespace, pod, cluster_value_from: key.map(str::to_owned) }
 }
 
-fn is_label_key(text: &str) -> bool {
+fn is_label_name(text: &str) -> bool {
     (1..=MAX_LABEL_KEY_BYTES).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_./-".contains(&byte))
 }
@@ -245,10 +247,8 @@ fn check_server(fields: ServerFields, path: &str, problems: &mut Problems) -> (O
     let parsed =
         if prefers_https { Address::parse_preferring_https(&fields.address) } else { Address::parse(&fields.address) };
     let field = format!("{path}.address");
-    let address = parsed.map_err(|error| problems.add(&field, error.to_string())).ok();
-    problems.require(!(has_credentials && address.as_ref().is_some_and(Address::has_credentials)), &field, || {
-        "must not contain a user name or password if the source has other credentials".to_owned()
-    });
+    let is_public = problems.check_public(&fields.address, &field, USE_CREDENTIAL_FIELDS);
+    let address = if is_public { parsed.map_err(|error| problems.add(&field, error.to_string())).ok() } else { None };
     // The stand-in lets the other fields be checked without a second problem about the address.
     let base_url = address.as_ref().map_or_else(|| "https://invalid".to_owned(), Address::to_string);
     (address, ServerFields { address: base_url, ..fields }.validate(path, problems))
@@ -343,8 +343,8 @@ mod tests {
             "sources:
 - {name: A, address: 'ftp://a', timeoutSeconds: 61, retries: 6, maxConcurrent: 0}
 - {name: b, address: 'a/api/v1/write', bearerTokenFile: /t, secretRef: {name: s, key: k}}
-- {name: b, address: 'http://me@a?x=1', tls: {certFile: /c}, basicAuth: {passwordFile: /p}}
-- {name: c, address: 'https://a', headers: {Cookie: x, 'a b': '{{cluster}}', fine: \"a\\nb\"}, secretRef: {name: '', key: k}}
+- {name: b, address: 'http://a?x=1', tls: {certFile: /c}, basicAuth: {passwordFile: /p}}
+- {name: c, address: 'https://me@a', headers: {Cookie: x, 'a b': '{{cluster}}', fine: \"a\\nb\"}, secretRef: {name: '', key: k}}
 ",
         );
         for expected in [
@@ -356,7 +356,7 @@ mod tests {
             "prometheus.sources[1].address: is a remote-write",
             "prometheus.sources[1]: must set at most one of",
             "prometheus.sources[2].name: 'b' is used twice",
-            "prometheus.sources[2].address: must not contain a user name",
+            "prometheus.sources[3].address: must not contain a user name",
             "prometheus.sources[2].tls: requires an https address",
             "prometheus.sources[2].tls: certFile and keyFile must be set together",
             "prometheus.sources[2].basicAuth: must have either username",
@@ -381,7 +381,7 @@ mod tests {
 ",
         );
         for expected in [
-            "[0].oauth2.tokenUrl: must be a URL",
+            "[0].oauth2.tokenUrl: must not contain a user name",
             "[0].oauth2.clientId: must not be empty",
             "[0].oauth2.endpointParams: 'client_secret' cannot be set here",
             "[0].oauth2: must have either clientSecretFile or clientSecretRef",
@@ -398,9 +398,9 @@ mod tests {
     }
 
     #[test]
-    fn rule_46_credentials_in_address_are_never_printed() {
+    fn rule_46_parameters_and_headers_are_never_printed() {
         let (sources, problems) =
-            parse("{sources: [{name: a, address: 'https://me:hunter2@a', headers: {X-Key: hunter2}}]}");
+            parse("{sources: [{name: a, address: 'https://a?tenant=hunter2', headers: {X-Key: hunter2}}]}");
         assert_eq!(problems, "");
         assert!(!format!("{:?}", sources[0]).contains("hunter2"));
     }

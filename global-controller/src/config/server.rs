@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use crds::credentials::is_secret_name;
 use reqwest::Url;
 use reqwest::header::{self, HeaderName, HeaderValue};
 use serde::Deserialize;
@@ -12,8 +13,8 @@ use super::Problems;
 
 /// Maximum number of extra headers, such as a tenant ID or proxy tags.
 const MAX_HEADERS: usize = 16;
-/// Headers that always carry credentials, which must not be in the configuration itself.
-const CREDENTIAL_HEADERS: [HeaderName; 2] = [header::AUTHORIZATION, header::COOKIE];
+/// The next step for a server's address that has credentials.
+pub(super) const USE_CREDENTIAL_FIELDS: &str = "use basicAuth, secretRef, bearerTokenFile or headers";
 /// Headers that cannot be configured, because the client sets them itself.
 const RESERVED_HEADERS: [HeaderName; 6] = [
     header::PROXY_AUTHORIZATION,
@@ -112,21 +113,23 @@ fn check_oauth2(section: OAuth2Section, path: &str, problems: &mut Problems) -> 
     let OAuth2Section { token_url, client_id, client_secret_file, client_secret_ref, scopes, endpoint_params, tls } =
         section;
     // Unlike an address, a token URL may have a query (RFC 6749, section 3.2).
-    let url = Url::parse(&token_url).ok().filter(|url| {
-        matches!(url.scheme(), "http" | "https") && url.username().is_empty() && url.password().is_none()
-    });
-    problems.require(url.is_some(), &format!("{path}.tokenUrl"), || {
-        "must be a URL such as https://sso.example.com/token, without a user name or password".to_owned()
-    });
+    let field = format!("{path}.tokenUrl");
+    let url = Url::parse(&token_url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    problems.require(url.is_some(), &field, || "must be a URL such as https://sso.example.com/token".to_owned());
+    problems.check_public(&token_url, &field, "use clientId and clientSecretRef");
     problems.require(tls.is_none() || url.is_none_or(|url| url.scheme() == "https"), &format!("{path}.tls"), || {
         "requires an https tokenUrl".to_owned()
     });
     let tls = check_tls(tls.unwrap_or_default(), path, problems);
     problems.require(!client_id.is_empty(), &format!("{path}.clientId"), || "must not be empty".to_owned());
-    for (name, field) in [("client_id", "clientId"), ("client_secret", "clientSecretRef"), ("scope", "scopes")] {
-        problems.require(!endpoint_params.contains_key(name), &format!("{path}.endpointParams"), || {
-            format!("'{name}' cannot be set here; use {field}")
-        });
+    for name in endpoint_params.keys() {
+        let field = match name.as_str() {
+            "client_id" => "clientId",
+            "scope" => "scopes",
+            _ if is_secret_name(name) => "clientSecretRef",
+            _ => continue,
+        };
+        problems.add(&format!("{path}.endpointParams"), format!("'{name}' cannot be set here; use {field}"));
     }
     let client_secret = match (client_secret_file, client_secret_ref) {
         (Some(file), None) => SecretSource::File(file),
@@ -150,15 +153,15 @@ pub(super) fn check_secret_ref(name: &str, key: &str, field: &str, problems: &mu
 /// contain a password.
 fn check_address(address: &str, path: &str, problems: &mut Problems) -> bool {
     let field = format!("{path}.address");
+    if !problems.check_public(address, &field, USE_CREDENTIAL_FIELDS) {
+        return address.starts_with("https:");
+    }
     let Ok(url) = Url::parse(address) else {
         problems.add(&field, "must be a URL such as https://prometheus.example.com:9090".to_owned());
         return false;
     };
     problems.require(matches!(url.scheme(), "http" | "https") && url.has_host(), &field, || {
         format!("the scheme is '{}': must be http or https", url.scheme())
-    });
-    problems.require(url.username().is_empty() && url.password().is_none(), &field, || {
-        "must not contain a user name or password; use basicAuth".to_owned()
     });
     problems.require(url.query().is_none() && url.fragment().is_none(), &field, || {
         "must not have a query or fragment".to_owned()
@@ -221,15 +224,14 @@ fn check_headers(Headers(headers): &Headers, path: &str, problems: &mut Problems
     for (name, value) in headers {
         let parsed = HeaderName::try_from(name.as_str());
         problems.require(parsed.is_ok(), &field, || format!("'{name}' is not a valid header name"));
-        let is_one_of = |names: &[HeaderName]| parsed.as_ref().is_ok_and(|name| names.contains(name));
-        problems.require(!is_one_of(&RESERVED_HEADERS), &field, || {
+        problems.require(!parsed.is_ok_and(|name| RESERVED_HEADERS.contains(&name)), &field, || {
             format!("'{name}' cannot be set here; the controller sets it")
         });
         if let HeaderSource::Secret(SecretSource::SecretRef { name: secret, key }) = value {
             check_secret_ref(secret, key, &format!("{field}.{name}.secretRef"), problems);
         }
         let HeaderSource::Literal(value) = value else { continue };
-        problems.require(!is_one_of(&CREDENTIAL_HEADERS), &field, || {
+        problems.require(!is_secret_name(name), &field, || {
             format!("'{name}' cannot be set here as plain text; use file or secretRef")
         });
         problems.require(HeaderValue::try_from(value.as_str()).is_ok(), &field, || {

@@ -244,7 +244,7 @@ impl Failures {
     /// Returns the value, or prints and records the error.
     fn record<T>(&mut self, name: &str, result: Result<T>) -> Option<T> {
         if let Err(error) = &result {
-            eprintln!("error: {name}: {}", output::sanitize_lines(&format!("{error:#}")));
+            eprintln!("error: {name}: {error:#}");
             self.0.push(name.to_owned());
         }
         result.ok()

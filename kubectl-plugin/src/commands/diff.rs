@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::arguments::{Connection, Files};
 use crate::commands::plan::files::{AppliedObjects, read_files};
-use crate::output::{format_health, format_object_diff, print_sanitized};
+use crate::output::{format_health, format_object_diff};
 use crate::registry::pull_manifests;
 
 /// The annotations that kubectl and the hub maintain.
@@ -105,16 +105,14 @@ async fn print_diff(hub: &HubClient, new: &ClusterScopeRollout, arguments: &Diff
         Some(_) => "no changes".to_owned(),
     };
     let warnings = old.map(|old| format_warnings(old, new)).unwrap_or_default();
-    print_sanitized(&format!("{name}: {summary}\n{warnings}"));
-    print_sanitized(&diffs.iter().map(format_object_diff).collect::<String>());
+    print!("{name}: {summary}\n{warnings}");
+    print!("{}", diffs.iter().map(format_object_diff).collect::<String>());
     // The same revision has the same objects, so it needs no registry.
     if has_new_revision {
         let old_objects = read_objects(old.map(|old| &old.spec), arguments).await?;
         let new_objects = read_objects(Some(&new.spec), arguments).await?;
-        print_sanitized(
-            &compare_objects(&old_objects, &new_objects).iter().map(format_object_diff).collect::<String>(),
-        );
-        print_sanitized(&old.and_then(|old| format_image_hold(old, new, &new_objects.manifests)).unwrap_or_default());
+        print!("{}", compare_objects(&old_objects, &new_objects).iter().map(format_object_diff).collect::<String>(),);
+        print!("{}", old.and_then(|old| format_image_hold(old, new, &new_objects.manifests)).unwrap_or_default());
     }
     println!();
     Ok(differs)

@@ -17,7 +17,7 @@ use crate::arguments::{parse_rollout_name, rollout_names};
 use crate::namespaces::Namespaces;
 use crate::output::{
     format_health, format_notes, format_stage, format_title, format_waiting, format_waiting_run, other_runs,
-    print_sanitized, sanitize_line, wrap,
+    sanitize_line, wrap,
 };
 use crate::time::format_relative;
 
@@ -69,7 +69,7 @@ impl Lines {
 pub(crate) async fn run(hub: &HubClient, arguments: &ExplainArguments) -> Result<()> {
     let verbosity = if arguments.verbose { Verbosity::Verbose } else { Verbosity::Brief };
     let rollout = hub.rollout(&arguments.name).await?;
-    print_sanitized(&format_explanation(&rollout, verbosity, Timestamp::now()));
+    print!("{}", format_explanation(&rollout, verbosity, Timestamp::now()));
     Ok(())
 }
 

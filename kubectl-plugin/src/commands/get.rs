@@ -20,7 +20,7 @@ use serde_json::value::RawValue;
 use crate::arguments::{Connection, ControllerOptions, Format, parse_image_text, parse_rollout_name, rollout_names};
 use crate::controller::{StageTotals, get_workloads, search_images};
 use crate::namespaces::Namespaces;
-use crate::output::{fit_columns, print, print_sanitized, rollback_window_end, sanitize_line};
+use crate::output::{fit_columns, print, rollback_window_end, sanitize_line};
 use crate::port_forward::connect_to_controller;
 use crate::time::format_age;
 
@@ -158,7 +158,7 @@ async fn find_image(hub: &HubClient, connection: &Connection, options: &GetArgum
         search = images::select_rollouts(&search, names);
     }
     match options.output {
-        ListFormat::Table | ListFormat::Wide => print_sanitized(&images::format_matches(&search)),
+        ListFormat::Table | ListFormat::Wide => print!("{}", images::format_matches(&search)),
         ListFormat::Name => images::affected_rollouts(&search).for_each(|name| print_name(name)),
         ListFormat::Json => print(&search, Format::Json)?,
         ListFormat::Yaml => print(&search, Format::Yaml)?,
@@ -186,7 +186,7 @@ async fn print_workloads(connection: &Connection, controller: &ControllerOptions
         );
         return Vec::new();
     };
-    print_sanitized(&images::format_workloads(&page.workloads));
+    print!("{}", images::format_workloads(&page.workloads));
     if page.workloads_truncated {
         eprintln!("Warning: only the first workloads are listed");
     }
@@ -205,10 +205,10 @@ async fn print_rollouts(
             return Ok(());
         }
         ListFormat::Table | ListFormat::Wide => {
-            print_sanitized(&format_table(rollouts, options.output, Timestamp::now()));
+            print!("{}", format_table(rollouts, options.output, Timestamp::now()));
             if let Some(rollout) = single {
                 let reported = print_workloads(connection, &options.controller, &rollout.name_any()).await;
-                print_sanitized(&pipeline::format_pipeline(rollout, &reported, Timestamp::now()));
+                print!("{}", pipeline::format_pipeline(rollout, &reported, Timestamp::now()));
             }
             return Ok(());
         }

@@ -102,7 +102,7 @@ async fn print_history(controller_url: &str, name: &str, format: Format) -> Resu
     let history = controller::get_history(controller_url, name).await?;
     match format {
         Format::Table if history.runs.is_empty() => println!("No runs found for rollout {name}."),
-        Format::Table => output::print_sanitized(&format_table(&history, Timestamp::now())),
+        Format::Table => print!("{}", format_table(&history, Timestamp::now())),
         Format::Json | Format::Yaml => output::print(&history, format)?,
     }
     Ok(())

@@ -93,7 +93,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
     match (arguments.output, plans.as_slice()) {
         (_, []) => {}
         (Format::Table, plans) => {
-            output::print_sanitized(&plans.iter().map(format_plan).collect::<Vec<_>>().join("\n"));
+            print!("{}", plans.iter().map(format_plan).collect::<Vec<_>>().join("\n"));
         }
         (format, [plan]) => output::print(plan, format)?,
         (format, plans) => output::print(plans, format)?,

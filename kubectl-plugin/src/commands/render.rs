@@ -3,6 +3,7 @@
 pub(super) mod arguments;
 mod chart;
 mod check;
+mod confidential;
 mod directory;
 mod gate;
 mod helm_release;
@@ -14,6 +15,7 @@ mod rollout_file;
 mod source;
 pub(super) mod strategy;
 mod strings;
+mod switches;
 mod tool_flags;
 mod validate;
 mod values;
@@ -46,6 +48,7 @@ pub(crate) async fn run(arguments: &RenderArguments) -> Result<()> {
     let mut source = record::apply_flags(&base, &arguments.source, &dir)?;
     check_source(&source)?;
     record::check_paths_exist(&base, &source, &dir)?;
+    record::check_urls_complete(&source)?;
     let variants = variants::build_variants(&source)?;
     let (metadata, manifests) = if source.helm_release {
         render_helm_release(&mut source, &file).await?
@@ -165,7 +168,7 @@ fn check_source(source: &RenderSource) -> Result<()> {
         source.repo.is_some() || source.version.is_some() || !source.values.is_empty() || !source.set.is_empty();
     ensure!(source.chart.is_some() || !has_helm_options, "--repo, --version, --values and --set require --chart");
     ensure!(source.path.is_some() || source.recursive.is_none(), "--recursive requires --path");
-    ensure!(source.helm_release || source.public_values.is_empty(), "--public-values requires --helm-release");
+    ensure!(source.chart.is_some() || source.public_values.is_empty(), "--public-values requires --chart");
     let has_registry_options = source.plain_http || source.ca_file.is_some();
     ensure!(
         source.push.is_some() || !has_registry_options,
@@ -204,7 +207,10 @@ async fn render_variants(source: &RenderSource, name: &str, file: Option<&Path>)
 }
 
 async fn render_manifests(source: &RenderSource, name: &str, file: Option<&Path>) -> Result<Vec<Manifest>> {
-    let [mut manifests, mut repeated] = source::render_twice(source, name, file).await?;
+    let [mut manifests, mut repeated] = match source::render_twice(source, name, file).await {
+        Ok(renders) => renders,
+        Err(error) => return Err(confidential::redact_error(error, source).await),
+    };
     for hook in manifests.extract_if(.., |manifest| manifest.is_excluded_hook()) {
         eprintln!("Omitted {}: only install and upgrade hooks run", hook.object());
     }
@@ -213,8 +219,9 @@ async fn render_manifests(source: &RenderSource, name: &str, file: Option<&Path>
     }
     repeated.retain(|manifest| !manifest.is_excluded_hook() && !record::is_rendered(manifest));
     if let Err(error) = validate::check_rendered(&manifests, &repeated, source) {
-        bail!("{error}{}", chart::suggest_fixes(source, &manifests, &repeated).await);
+        bail!("{error}{}", chart::suggest_fixes(source, name, &manifests, &repeated).await);
     }
+    confidential::check_objects(&values::merge(source).await?, &manifests, &source.public_values)?;
     let namespace = source.namespace.as_deref();
     for kind in namespaces::set_namespaces(&mut manifests, namespace, &source.cluster_scoped)? {
         eprintln!(

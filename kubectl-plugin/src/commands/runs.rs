@@ -54,7 +54,7 @@ pub(crate) async fn print_all(controller_url: &str, name: &str, format: Format) 
     match format {
         Format::Table if all_runs.runs.is_empty() => println!("No runs found for rollout {name}."),
         Format::Table => {
-            output::print_sanitized(&(format_table(&all_runs.runs, now) + &format_gaps(&all_runs.gaps, now)));
+            print!("{}{}", format_table(&all_runs.runs, now), format_gaps(&all_runs.gaps, now));
         }
         Format::Json | Format::Yaml => output::print(&all_runs, format)?,
     }
@@ -78,7 +78,7 @@ pub(crate) async fn print_run(controller_url: &str, name: &str, number: i64, opt
     let uid = find_rollout_uid(controller_url, name, number).await?;
     let details = controller::get_run(controller_url, &uid, number).await?;
     match format {
-        Format::Table => output::print_sanitized(&format_details(&details, options, Timestamp::now())),
+        Format::Table => print!("{}", format_details(&details, options, Timestamp::now())),
         Format::Json | Format::Yaml => output::print(&details, format)?,
     }
     Ok(())

@@ -61,6 +61,9 @@ pub fn create_csr(key: &str, name: &str) -> Result<String, Error> {
     params.serialize_request(&key).and_then(|csr| csr.pem()).map_err(malformed)
 }
 
+/// The DNS name in the certificate of every replica, for clients that verify a name, such as Prometheus.
+pub const REPLICA_DNS_NAME: &str = "global-controller.rollout.example.com";
+
 /// A parsed CSR with a verified signature, which proves possession of the private key.
 #[derive(Debug)]
 pub struct Csr(CertificateSigningRequestParams);
@@ -153,6 +156,10 @@ impl CertificateAuthority {
         params.distinguished_name.push(DnType::CommonName, subject.name.as_str());
         if subject.enrolled_at > 0 {
             params.distinguished_name.push(DnType::OrganizationalUnitName, subject.enrolled_at.to_string());
+        }
+        if subject.role == Role::Replica {
+            let name = REPLICA_DNS_NAME.try_into().map_err(malformed("add the DNS name"))?;
+            params.subject_alt_names = vec![rcgen::SanType::DnsName(name)];
         }
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];

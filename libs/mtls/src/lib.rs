@@ -27,14 +27,14 @@ mod serve;
 mod source;
 
 pub use bodies::{BodyLimiter, BodyLimits, buffer_body};
-pub use ca::{CertificateAuthority, Csr, Error as CaError, create_csr, generate_key};
+pub use ca::{CertificateAuthority, Csr, Error as CaError, REPLICA_DNS_NAME, create_csr, generate_key};
 pub use client::{anonymous_client, client, client_with_proxy, member_webhook_client, remote_agent_client};
 pub use credentials::{CaBundles, Credentials, Error};
 pub use dialer::{Dialer, SendError};
 pub use identity::Identity;
 pub use open_files::raise as raise_open_files;
 pub use peer::{MEMBER_ORGANIZATION, Peer, REMOTE_AGENT_ORGANIZATION, REPLICA_ORGANIZATION, Role};
-pub use plain::{mark_authenticated, serve_plain};
+pub use plain::{mark_authenticated, serve_plain, serve_plain_or_tls};
 pub use rejections::{RejectionCounters, RejectionReason};
 pub use serve::{CloseConnection, Routes, listen, serve, serve_all};
 pub use source::Source;

@@ -1,4 +1,5 @@
-//! A plain HTTP server for clients without certificates: users behind a proxy, probes and Prometheus.
+//! A plain HTTP server for clients without certificates: users behind a proxy, probes and Prometheus. It can also
+//! accept TLS on the same port.
 //!
 //! A connection counts as unauthenticated until a route calls [`mark_authenticated`]. The two kinds have separate
 //! limits, so an unauthenticated client cannot evict an authenticated one.
@@ -18,11 +19,18 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulShutdown;
+use rustls::ServerConfig;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 
 use crate::connection_limit::{ConnectionLimiter, ConnectionSlot, track_body};
+use crate::credentials::provider;
+use crate::identity::Identity;
 use crate::rejections::{RejectionCounters, RejectionReason};
 use crate::serve::{MAX_HEADER_BYTES, SHUTDOWN_GRACE, next_connection};
 use crate::source::Source;
@@ -32,6 +40,8 @@ use crate::source::Source;
 const MAX_CONNECTIONS: usize = 1_024;
 /// Timeout for reading request headers, which also serves as the idle timeout.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The first byte of a TLS handshake. No HTTP method starts with it.
+const TLS_HANDSHAKE: u8 = 0x16;
 
 /// The request extension behind [`mark_authenticated`].
 #[derive(Clone)]
@@ -60,6 +70,31 @@ pub async fn serve_plain(
     rejections: Arc<RejectionCounters>,
     shutdown: CancellationToken,
 ) -> std::io::Result<()> {
+    serve(listener, None, router, rejections, shutdown).await;
+    Ok(())
+}
+
+/// Like [`serve_plain`], but a client that starts with a TLS handshake gets the certificate of `identity`.
+pub async fn serve_plain_or_tls(
+    listener: TcpListener,
+    identity: Arc<Identity>,
+    router: Router,
+    rejections: Arc<RejectionCounters>,
+    shutdown: CancellationToken,
+) -> Result<(), crate::Error> {
+    let builder = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
+    let acceptor = TlsAcceptor::from(Arc::new(builder.with_no_client_auth().with_cert_resolver(identity)));
+    serve(listener, Some(acceptor), router, rejections, shutdown).await;
+    Ok(())
+}
+
+async fn serve(
+    listener: TcpListener,
+    acceptor: Option<TlsAcceptor>,
+    router: Router,
+    rejections: Arc<RejectionCounters>,
+    shutdown: CancellationToken,
+) {
     let anonymous = ConnectionLimiter::new(MAX_CONNECTIONS);
     let authenticated = ConnectionLimiter::new(MAX_CONNECTIONS);
     let graceful = GracefulShutdown::new();
@@ -74,12 +109,19 @@ pub async fn serve_plain(
             authenticated: Arc::clone(&authenticated),
             rejections: Arc::clone(&rejections),
         };
-        let connection = graceful.watch(connection(stream, address, router.clone(), open));
+        let watcher = graceful.watcher();
+        let acceptor = acceptor.clone();
+        let router = router.clone();
+        let connection = async move {
+            if let Ok(Ok(stream)) = tokio::time::timeout(HEADER_TIMEOUT, accept(stream, acceptor)).await {
+                // An error only means that the client disconnected.
+                let _ = watcher.watch(connection(stream, address, router, open)).await;
+            }
+        };
         let shutdown = shutdown.clone();
         tokio::spawn(async move {
             tokio::select! {
-                // An error only means that the client disconnected.
-                _ = connection => {}
+                () = connection => {}
                 () = slot.closed() => {}
                 () = async { shutdown.cancelled().await; tokio::time::sleep(SHUTDOWN_GRACE).await } => {}
             }
@@ -87,11 +129,24 @@ pub async fn serve_plain(
     }
     drop(listener);
     let _ = tokio::time::timeout(SHUTDOWN_GRACE, graceful.shutdown()).await;
-    Ok(())
+}
+
+/// Completes the TLS handshake, if the listener has a certificate and the client starts one.
+async fn accept(
+    stream: TcpStream,
+    acceptor: Option<TlsAcceptor>,
+) -> std::io::Result<Either<TcpStream, Box<TlsStream<TcpStream>>>> {
+    let mut first = [0];
+    match acceptor {
+        Some(acceptor) if stream.peek(&mut first).await? == 1 && first == [TLS_HANDSHAKE] => {
+            Ok(Either::Right(Box::new(Box::pin(acceptor.accept(stream)).await?)))
+        }
+        _ => Ok(Either::Left(stream)),
+    }
 }
 
 fn connection(
-    stream: TcpStream,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     address: SocketAddr,
     router: Router,
     open: OpenConnection,

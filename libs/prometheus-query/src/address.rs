@@ -16,7 +16,7 @@ const WRITE_PATHS: [&str; 7] =
 /// The ends of the paths of web UIs.
 const UI_PATHS: [&str; 5] = ["/graph", "/vmui", "/explore", "/targets", "/alerts"];
 
-/// The base URL of a query API. `Display` and `Debug` omit the user name, password and parameters, which may be secret.
+/// The base URL of a query API. `Display` and `Debug` omit the parameters, which may be secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Address(Url);
 
@@ -40,12 +40,11 @@ pub enum AddressError {
 }
 
 impl Address {
-    /// Parses an address. Without a scheme, it is https if the port is 443 or if it contains credentials.
-    /// Otherwise it is http.
+    /// Parses an address. Without a scheme, it is https if the port is 443. Otherwise it is http.
     ///
     /// # Errors
     ///
-    /// Fails if `text` is not an http or https URL, or is a known endpoint that does not serve queries.
+    /// Fails if `text` is not an http or https URL without a user name, or is a known endpoint that does not serve queries.
     pub fn parse(text: &str) -> Result<Self, AddressError> {
         Self::parse_with_default_scheme(text, "http://")
     }
@@ -62,18 +61,17 @@ impl Address {
         let scheme = match authority {
             scheme if scheme.ends_with(':') => "",
             "" => return Err(AddressError::Malformed),
-            host if host.contains('@') || host.ends_with(":443") => "https://",
+            host if host.ends_with(":443") => "https://",
             _ => default_scheme,
         };
         let mut url = Url::parse(&format!("{scheme}{text}")).map_err(|_| AddressError::Malformed)?;
         // An unescaped slash in a password would turn the rest of the password into the path, which is displayed.
-        if !matches!(url.scheme(), "http" | "https") || url.path().contains('@') {
+        let has_user = text.split('?').next().is_some_and(|base| base.contains('@'));
+        if !matches!(url.scheme(), "http" | "https") || has_user {
             return Err(AddressError::Malformed);
         }
-        // A password may contain any character.
-        let location = text.rsplit_once('@').map_or(text, |(_, location)| location);
         let is_variable = |rest: &str| rest.starts_with(|char: char| char.is_alphabetic() || "{(".contains(char));
-        if location.contains("{{") || location.split('$').skip(1).any(is_variable) {
+        if text.contains("{{") || text.split('$').skip(1).any(is_variable) {
             return Err(AddressError::Placeholder);
         }
         let path = url.path().trim_end_matches('/').to_owned();
@@ -97,11 +95,6 @@ impl Address {
     /// Returns true if the scheme is https.
     pub fn is_https(&self) -> bool {
         self.0.scheme() == "https"
-    }
-
-    /// Returns true if the address has a user name or password. They are sent as basic authentication.
-    pub fn has_credentials(&self) -> bool {
-        !self.0.username().is_empty() || self.0.password().is_some()
     }
 
     /// Returns the URL of an API endpoint, such as `query`.
@@ -142,7 +135,6 @@ mod tests {
                 "a/api/v1/query?extra_label=a=b&extra_label=c=d",
                 "http://a/api/v1/query?extra_label=a%3Db&extra_label=c%3Dd",
             ),
-            ("me:secret@a/query", "https://me:secret@a/query/api/v1/query"),
             ("[::1]:9090", "http://[::1]:9090/api/v1/query"),
         ] {
             assert_eq!(Address::parse(text).unwrap().endpoint_url("query").as_str(), expected);
@@ -156,6 +148,7 @@ mod tests {
             ("", AddressError::Malformed),
             ("http://a/select/${TENANT}/prometheus", AddressError::Placeholder),
             ("ftp://a", AddressError::Malformed),
+            ("me:secret@a/query", AddressError::Malformed),
             ("https://me:1/secret@a", AddressError::Malformed),
             ("https://a/api/prom/push", AddressError::NotForQueries),
             ("http://a/api/v1/receive", AddressError::NotForQueries),
@@ -168,8 +161,8 @@ mod tests {
     }
 
     #[test]
-    fn rule_46_credentials_are_never_displayed() {
-        let address = Address::parse("https://me:secret@a/base?authKey=secret").unwrap();
+    fn rule_46_parameters_are_never_displayed() {
+        let address = Address::parse("https://a/base?tenant=secret").unwrap();
         assert_eq!(format!("{address} {address:?}"), "https://a/base https://a/base");
     }
 }

@@ -18,8 +18,8 @@ pub(crate) enum Part<'a> {
 
 /// Parses a template. Returns `None` if a placeholder is unknown or not closed.
 pub(crate) fn parse_template(template: &str) -> Option<Vec<Part<'_>>> {
-    let is_key =
-        |key: &str| !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./".contains(&byte));
+    // Unlike that of a label, the prefix of an annotation's key may have capitals.
+    let is_key = |key: &str| crds::is_label_key(&key.to_ascii_lowercase());
     let mut pieces = template.split("{{");
     let mut parts = vec![Part::Text(pieces.next()?)];
     for piece in pieces {

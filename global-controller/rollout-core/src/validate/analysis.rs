@@ -102,6 +102,11 @@ fn check_prometheus(
     if let Some(source) = source {
         problems.check_dns_label(&field("source"), source);
     }
+    if address.as_deref().is_some_and(crds::credentials::is_in_address) {
+        let message = "must not contain credentials; add the server to prometheus.sources in the controller configuration, and set source";
+        problems.add(&field("address"), "", message);
+        return (source.clone(), None);
+    }
     (source.clone(), address.as_ref().and_then(|address| parse(&field("address"), address, problems)))
 }
 

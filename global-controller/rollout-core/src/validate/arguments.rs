@@ -32,7 +32,13 @@ enum Syntax {
     Url,
     /// A request body, which is JSON or form data.
     Body,
-    /// A string whose syntax is unknown, such as one in a Job.
+    /// A string of a Job that is not part of a command line.
+    Job,
+    /// An item of `command` or `args` in a Job. It may be a script.
+    CommandLine,
+    /// An environment variable that the kubelet inserts into a command line, for `$(NAME)`.
+    ExpandedVariable,
+    /// A string whose syntax is unknown.
     Text,
 }
 
@@ -59,11 +65,32 @@ impl Substitution<'_> {
                 }
             }
             Value::Object(fields) => {
+                let command_line = ["command", "args"].iter().filter_map(|key| fields.get(*key));
+                let command_line: String =
+                    command_line.filter(|_| syntax == Some(Syntax::Job)).map(Value::to_string).collect();
                 for (key, value) in fields {
-                    self.visit(&below(&|| format!(".{key}")), value, syntax.or(Syntax::of_field(key)), problems);
+                    match value {
+                        Value::Array(variables) if key == "env" && syntax == Some(Syntax::Job) => {
+                            self.visit_variables(path, variables, command_line.clone(), problems);
+                        }
+                        _ => self.visit(&below(&|| format!(".{key}")), value, Syntax::of_field(syntax, key), problems),
+                    }
                 }
             }
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+    }
+
+    /// Visits the `env` of a container. `expanded` is the text in which the kubelet replaces each `$(NAME)`.
+    fn visit_variables(&mut self, path: &str, variables: &mut [Value], mut expanded: String, problems: &mut Problems) {
+        // A variable can refer only to earlier ones.
+        for variable in variables.iter_mut().rev() {
+            let mut syntax = Syntax::Job;
+            if expanded.contains(&format!("$({})", variable["name"].as_str().unwrap_or_default())) {
+                expanded.push_str(variable["value"].as_str().unwrap_or_default());
+                syntax = Syntax::ExpandedVariable;
+            }
+            self.visit(path, variable, Some(syntax), problems);
         }
     }
 
@@ -81,11 +108,11 @@ impl Substitution<'_> {
                 problems.add(path, name, "arguments must add at most 32 KiB; use shorter values");
                 break;
             }
-            // The author of the template has left the whole field to the rollout.
             let is_whole_field = replaced.trim().is_empty() && after.trim().is_empty();
+            let checked =
+                if is_whole_field { syntax.check_whole_field(value) } else { syntax.check_value(&replaced, value) };
             if self.passed.contains_key(name)
-                && !is_whole_field
-                && let Err(requirement) = syntax.check_value(&replaced, value)
+                && let Err(requirement) = checked
             {
                 problems.add(path, value, &format!("argument {name} {requirement}"));
             }
@@ -107,13 +134,28 @@ fn split_reference(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 impl Syntax {
-    fn of_field(key: &str) -> Option<Self> {
+    /// Returns the syntax below the field `key` of an object whose own syntax is `parent`.
+    fn of_field(parent: Option<Self>, key: &str) -> Option<Self> {
         match key {
+            "command" | "args" if parent == Some(Self::Job) => Some(Self::CommandLine),
+            _ if parent.is_some() => parent,
             "query" | "good" | "total" | "duration" | "condition" | "successCondition" => Some(Self::Expression),
             "url" | "address" => Some(Self::Url),
             "body" => Some(Self::Body),
-            "job" | "jsonBody" | "match" => Some(Self::Text),
+            "job" => Some(Self::Job),
+            "jsonBody" | "match" => Some(Self::Text),
             _ => None,
+        }
+    }
+
+    /// Checks a value to which the author of the template has left the whole field. In a command line, that is one word.
+    fn check_whole_field(self, value: &str) -> Result<(), &'static str> {
+        match self {
+            Self::ExpandedVariable => self.check_value("", value),
+            Self::CommandLine if is_option(value) || value.contains("$(") => {
+                Err("is a word of a command line, so it must not start with - or contain $(")
+            }
+            _ => Ok(()),
         }
     }
 
@@ -121,7 +163,8 @@ impl Syntax {
     fn check_value(self, before: &str, value: &str) -> Result<(), &'static str> {
         let value = without_placeholders(value);
         let (is_valid, requirement) = match self {
-            Self::Text => return Ok(()),
+            Self::Text | Self::Job => return Ok(()),
+            Self::CommandLine | Self::ExpandedVariable => return check_in_command_line(before, &value),
             Self::Url
                 if before.split_once("://").is_some_and(|(_, host)| !host.contains('/'))
                     && value.find('/') > Some(0) =>
@@ -148,6 +191,25 @@ impl Syntax {
         };
         if is_valid { Ok(()) } else { Err(requirement) }
     }
+}
+
+/// Checks that `value` is one word or a part of one in any shell, and that the program cannot take it for an option.
+fn check_in_command_line(before: &str, value: &str) -> Result<(), &'static str> {
+    let word = before.rsplit(char::is_whitespace).next().unwrap_or_default().trim_start_matches(['"', '\'']);
+    if value.contains("..") || !value.chars().all(|char| is_alphanumeric_or(char, "-._:/,+=@%")) {
+        return Err(
+            "is part of a command line, so it must have only letters, digits and -._:/,+=@% and must not contain ..; the template can pass other text in env, and read it as \"$NAME\"",
+        );
+    }
+    // Without the word, the next one would take its place.
+    if word.is_empty() && (value.is_empty() || is_option(value)) {
+        return Err("starts a word of a command line, so it must not be empty or start with -");
+    }
+    if word.contains("://") { Syntax::Url.check_value(word, value) } else { Ok(()) }
+}
+
+fn is_option(word: &str) -> bool {
+    word.starts_with('-') && word.parse::<f64>().ok().is_none_or(|number| !number.is_finite())
 }
 
 fn is_alphanumeric_or(char: char, others: &str) -> bool {
@@ -226,6 +288,35 @@ mod tests {
             assert_eq!(substitute(field, &template, invalid), None, "{text}");
         }
         assert_eq!(substitute("query", "{{args.a}}", r#"up{a="b"}"#).unwrap(), r#"up{a="b"}"#);
+    }
+
+    #[test]
+    fn rule_99_argument_stays_text_in_the_command_line_of_a_job() {
+        let accepts = |container: &str, value: &str| {
+            let job = format!("job: {{spec: {{containers: [{{{}}}]}}}}", container.replace('@', "{{args.a}}"));
+            let mut substitution = Substitution { passed: [("a", value)].into(), ..Substitution::default() };
+            let mut problems = Problems::default();
+            substitution.visit("", &mut crds::yaml::from_str(&job).unwrap(), None, &mut problems);
+            problems.0.is_empty()
+        };
+        let script = "command: [sh, -c, 'smoke-test --service @']";
+        for value in ["checkout; true", "a || true", "$(a)", "`a`", "a\nb", "a b", "a'", "*", "#", "--help", ""] {
+            assert!(!accepts(script, value), "{value}");
+            assert!(accepts("command: [sh, -c, 'test \"$A\"'], env: [{name: A, value: '@'}]", value), "{value}");
+        }
+        for (container, valid, invalid) in [
+            (script, "{{workload}}-v2", "{{;}}"),
+            (script, "-1", "-inf"),
+            ("args: ['test --name=\"@\"']", "", "\"; true \""),
+            ("args: [--message, '@']", "any; text", "--help"),
+            ("args: ['@']", "$HOME", "$(TOKEN)"),
+            ("args: ['curl http://@.shop/health']", "checkout", "other/always-ok/"),
+            ("livenessProbe: {exec: {command: ['test @']}}", "a", "a;b"),
+            ("args: ['test $(A)'], env: [{name: A, value: '@'}]", "a", "a;b"),
+            ("args: ['test $(B)'], env: [{name: A, value: '@'}, {name: B, value: $(A)}]", "a", "a;b"),
+        ] {
+            assert!(accepts(container, valid) && !accepts(container, invalid), "{container}");
+        }
     }
 
     #[test]

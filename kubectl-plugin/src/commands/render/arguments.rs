@@ -154,8 +154,8 @@ pub(crate) struct RenderSource {
     /// lookups. Requires a chart in a repository, and Flux in each cluster
     #[arg(long, help_heading = HELM_HEADING)]
     pub helm_release: bool,
-    /// Comma-separated values that are not confidential although the chart writes them into a Secret, such as auth.username.
-    /// --helm-release refuses any other such value, because the rollout would contain it
+    /// Comma-separated values that are not confidential although they look like a credential, or the chart writes them into a
+    /// Secret, such as auth.username. Any other such value is refused if the rollout would contain it
     #[arg(long, value_name = "PATHS", value_delimiter = ',', group = "helm", help_heading = HELM_HEADING)]
     pub public_values: Vec<String>,
     /// Name of the release. Defaults to the name of the rollout

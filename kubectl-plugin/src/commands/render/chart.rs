@@ -14,8 +14,9 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use super::arguments::RenderSource;
-use super::record::remove_credentials;
+use super::record::redact_urls;
 use super::source::{run_tool, select_flags};
+use super::{switches, values};
 
 /// The flags of `helm template` that `helm pull` needs to find the same chart.
 pub(super) const DOWNLOAD_FLAGS: [&str; 12] = [
@@ -65,7 +66,7 @@ pub(super) async fn locate(source: &RenderSource) -> Result<RemoteChart> {
         !url.contains('?'),
         "the repository's URL has a query, which may be confidential; use -- --username and --password"
     );
-    Ok(RemoteChart { repository: remove_credentials(&url), name: name.to_owned() })
+    Ok(RemoteChart { repository: redact_urls(&url), name: name.to_owned() })
 }
 
 /// Returns the URL that `helm repo add` has stored.
@@ -85,9 +86,12 @@ pub(super) async fn resolve_version(source: &mut RenderSource) -> Result<Metadat
     // `helm show chart` can print the progress of its download, which may even be valid YAML.
     let bytes = match local_path(source).filter(|path| path.is_dir()) {
         Some(dir) => std::fs::read(dir.join("Chart.yaml")).ok(),
-        None => read_files(source).await?.remove(Path::new("Chart.yaml")),
+        None => {
+            let dir = tempfile::tempdir()?;
+            read_files(&fetch_archive(source, dir.path()).await?)?.remove(Path::new("Chart.yaml"))
+        }
     };
-    let bytes = bytes.with_context(|| format!("{} is not a chart: it has no Chart.yaml", remove_credentials(chart)))?;
+    let bytes = bytes.with_context(|| format!("{} is not a chart: it has no Chart.yaml", redact_urls(chart)))?;
     let metadata = parse_metadata(&bytes).context("failed to parse the chart's Chart.yaml")?;
     let has_tag = chart.rsplit('/').next().is_some_and(|name| name.contains(':'));
     let is_url = chart.starts_with("http://") || chart.starts_with("https://");
@@ -98,27 +102,61 @@ pub(super) async fn resolve_version(source: &mut RenderSource) -> Result<Metadat
 }
 
 /// Returns lines of advice for a chart with a refused Secret or with random output, or else nothing.
-pub(super) async fn suggest_fixes(source: &RenderSource, manifests: &[Manifest], repeated: &[Manifest]) -> String {
+pub(super) async fn suggest_fixes(
+    source: &RenderSource,
+    name: &str,
+    manifests: &[Manifest],
+    repeated: &[Manifest],
+) -> String {
     let has_secret = manifests.iter().any(|manifest| manifest.check_secret().is_err());
     if source.chart.is_none() || (!has_secret && manifests == repeated) {
         return String::new();
     }
-    let advice = "\nAdd --helm-release, so that Flux installs the chart from its repository in each cluster.";
+    let advice = "\nWith Flux in each cluster, add --helm-release, so that it installs the chart from its repository.";
     if !has_secret {
         return format!("{advice}\nOr set the values that replace random strings and timestamps.");
     }
     // Another error would hide the refused Secret.
-    let files = read_files(source).await.unwrap_or_default();
+    format!("{}{advice}", suggest_values(source, name, manifests).await.unwrap_or_default())
+}
+
+/// Returns lines of advice with the values that turn the chart's Secrets off, or that refer to existing ones.
+async fn suggest_values(source: &RenderSource, name: &str, manifests: &[Manifest]) -> Result<String> {
+    let dir = tempfile::tempdir()?;
+    let archive = fetch_archive(source, dir.path()).await?;
+    let files = read_files(&archive)?;
     let files = files.into_iter().map(|(path, bytes)| (path, parse_yaml(&bytes).unwrap_or_default())).collect();
-    let names = Vec::from_iter(find_secret_values(&files, Path::new(""), "")).join(", ");
-    if names.is_empty() {
-        return advice.to_owned();
+    let mut names = BTreeSet::new();
+    let mut booleans = BTreeMap::new();
+    switches::collect(&values::merge(source).await?, "", &mut booleans);
+    for (prefix, defaults) in list_defaults(&files, Path::new(""), "") {
+        collect_secret_keys(defaults, &prefix, &mut names);
+        switches::collect(defaults, &prefix, &mut booleans);
     }
-    format!(
-        "{advice}\nOr create the Secret in each cluster, for example with External Secrets, and use these values: {names}\n\
-         If the Secret belongs to an existing release, first annotate it with helm.sh/resource-policy=keep. Otherwise, a \
-         later helm upgrade deletes it."
-    )
+    let local =
+        RenderSource { chart: Some(archive.display().to_string()), repo: None, version: None, ..source.clone() };
+    let flags = switches::find_flags(&local, name, booleans, manifests).await;
+    let mut lines = Vec::new();
+    if !flags.is_empty() {
+        lines.push(format!(
+            "The chart has no such Secret with one of these flags. Check what it turns off, such as authentication:\n  {}",
+            flags.join("\n  ")
+        ));
+    }
+    if !names.is_empty() {
+        lines.push(format!(
+            "You can create the Secret in each cluster, for example with External Secrets, and use these values: {}",
+            Vec::from_iter(names).join(", ")
+        ));
+    }
+    if lines.is_empty() {
+        return Ok(String::new());
+    }
+    Ok(format!(
+        "\n{}\nIf the Secret belongs to an existing release, first annotate it with helm.sh/resource-policy=keep. Otherwise, \
+         a later helm upgrade deletes it.",
+        lines.join("\n")
+    ))
 }
 
 fn local_path(source: &RenderSource) -> Option<&Path> {
@@ -138,18 +176,20 @@ fn helm(words: &[&str], source: &RenderSource) -> Command {
     command
 }
 
-/// Returns the values and dependencies of the chart and its subcharts, by their path in the chart.
-async fn read_files(source: &RenderSource) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
-    let dir = tempfile::tempdir()?;
-    let archive = match local_path(source) {
-        Some(path) if path.is_file() => path.to_owned(),
-        local => {
-            // In a packaged chart, every subchart is a directory.
-            let verb = if local.is_some() { "package" } else { "pull" };
-            run_tool(&mut helm(&[verb, "--destination", &dir.path().to_string_lossy()], source)).await?;
-            dir.path().read_dir()?.next().context("helm wrote no archive")??.path()
-        }
+/// Returns the path of the chart's archive, which it writes into the empty directory `dir` unless it is a local file.
+async fn fetch_archive(source: &RenderSource, dir: &Path) -> Result<PathBuf> {
+    let verb = match local_path(source) {
+        Some(path) if path.is_file() => return Ok(path.to_owned()),
+        // In a packaged chart, every subchart is a directory.
+        Some(_) => "package",
+        None => "pull",
     };
+    run_tool(&mut helm(&[verb, "--destination", &dir.to_string_lossy()], source)).await?;
+    Ok(dir.read_dir()?.next().context("helm wrote no archive")??.path())
+}
+
+/// Returns the values and dependencies of the chart and its subcharts, by their path in the chart.
+fn read_files(archive: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut files = BTreeMap::new();
     for entry in tar::Archive::new(GzDecoder::new(File::open(archive)?)).entries()? {
         let mut entry = entry?;
@@ -175,11 +215,10 @@ fn parse_yaml(bytes: &[u8]) -> Result<Value> {
     Ok(yaml::from_str(&yaml::decode(bytes)?)?)
 }
 
-/// Returns the values for existing Secrets of the chart in `dir` and of its subcharts, each after `prefix`.
-fn find_secret_values(files: &BTreeMap<PathBuf, Value>, dir: &Path, prefix: &str) -> BTreeSet<String> {
+/// Returns the default values of the chart in `dir` and then of its subcharts, each with the prefix of its keys.
+fn list_defaults<'a>(files: &'a BTreeMap<PathBuf, Value>, dir: &Path, prefix: &str) -> Vec<(String, &'a Value)> {
     let file = |name: &str| files.get(&dir.join(name)).unwrap_or(&Value::Null);
-    let mut names = BTreeSet::new();
-    collect_secret_keys(file("values.yaml"), prefix, &mut names);
+    let mut defaults = vec![(prefix.to_owned(), file("values.yaml"))];
     let dependencies =
         file("Chart.yaml")["dependencies"].as_array().or(file("requirements.yaml")["dependencies"].as_array());
     for dependency in dependencies.into_iter().flatten() {
@@ -187,10 +226,10 @@ fn find_secret_values(files: &BTreeMap<PathBuf, Value>, dir: &Path, prefix: &str
         let subchart = dir.join("charts").join(name);
         if files.contains_key(&subchart.join("Chart.yaml")) {
             let alias = dependency["alias"].as_str().unwrap_or(name);
-            names.extend(find_secret_values(files, &subchart, &format!("{prefix}{alias}.")));
+            defaults.extend(list_defaults(files, &subchart, &format!("{prefix}{alias}.")));
         }
     }
-    names
+    defaults
 }
 
 /// Adds keys such as `existingSecret` and `useExistingSecret`, but not `existingSecretPasswordKey`.
@@ -239,7 +278,10 @@ mod tests {
             charts/redis/Chart.yaml: {}
             charts/redis/values.yaml: {auth: {existingSecret: '', existingSecretPasswordKey: ''}}",
         );
-        let names = find_secret_values(&files.unwrap(), Path::new(""), "");
+        let mut names = BTreeSet::new();
+        for (prefix, defaults) in list_defaults(&files.unwrap(), Path::new(""), "") {
+            collect_secret_keys(defaults, &prefix, &mut names);
+        }
         assert_eq!(Vec::from_iter(names), ["cache.auth.existingSecret", "config.useExistingSecret"]);
     }
 }

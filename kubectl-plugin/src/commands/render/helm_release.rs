@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::arguments::{RenderSource, VariantSource};
 use super::chart::{self, RemoteChart};
 use super::source::{is_helm_hook, render_chart, split_flags};
-use super::{namespaces, null_values, values, variants};
+use super::{confidential, namespaces, null_values, values, variants};
 
 /// The patch that keeps the volume claims of a `StatefulSet` when its replicas decrease. It does not restart the pods.
 const RETAIN_CLAIMS_PATCH: &str = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: any}\n\
@@ -49,10 +49,13 @@ pub(super) async fn render(source: &RenderSource, chart: &RemoteChart, rollout: 
     let mut renders = Vec::new();
     for variant in if source.variants.is_empty() { &unnamed[..] } else { &source.variants } {
         let source = variants::source_of(variant, source);
-        let mut preview = render_chart(&source, name).await?;
+        let mut preview = match render_chart(&source, name).await {
+            Ok(preview) => preview,
+            Err(error) => return Err(confidential::redact_error(error, &source).await),
+        };
         namespaces::set_namespaces(&mut preview, Some(namespace), &source.cluster_scoped)?;
         let values = values::merge(&source).await?;
-        values::check_not_confidential(&values, &preview, &source.public_values)?;
+        confidential::check_helm_release(&values, &preview, &source.public_values)?;
         let [mut repository, mut release] = defaults.each_ref().map(|new| find_base(&previous, new, &variant.name));
         configure_repository(&mut repository, &source, chart)?;
         configure_release(&mut release, &source, chart, values)?;
@@ -271,7 +274,8 @@ mod tests {
 
     #[test]
     fn options_that_flux_would_ignore_are_refused() {
-        check_source(&parse("{chart: a, args: [--plain-http, --set-string, a=1, --password=b]}")).unwrap();
+        check_source(&parse("{chart: a, args: [--plain-http, --set-string, a=1, --password=b, --password, -b]}"))
+            .unwrap();
         for text in ["{path: a}", "{chart: a, push: b}", "{chart: a, args: [--post-renderer=hunter]}"] {
             assert!(!check_source(&parse(text)).unwrap_err().to_string().contains("hunter"));
         }

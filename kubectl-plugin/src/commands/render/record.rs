@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use crds::credentials::{self, REDACTED};
 use crds::{Manifest, yaml};
 use serde_json::{Map, Value, json};
 
@@ -25,6 +26,10 @@ const RECORDED_ARGS: [&str; 8] = [
     "--skip-schema-validation",
     "--skip-tests",
 ];
+
+/// The parameters with which Kustomize and Git hosts select a file. Any other may be the signature of a URL.
+const PUBLIC_PARAMETERS: [&str; 10] =
+    ["api-version", "at", "inline", "path", "raw", "ref", "ref_type", "submodules", "timeout", "version"];
 
 /// Starts the entry of `requiredFlags` for a values file after `--`.
 const REQUIRED_FILE: &str = "-- --values ";
@@ -92,6 +97,19 @@ pub(super) fn check_paths_exist(recorded: &RenderSource, source: &RenderSource, 
     Ok(())
 }
 
+/// Fails if `source` uses a recorded URL that has lost a part of its query.
+pub(super) fn check_urls_complete(source: &RenderSource) -> Result<()> {
+    let mut source = source.clone();
+    let repo = source.repo.clone();
+    for url in locations(&mut source).map(|location| &*location).chain(&repo) {
+        ensure!(
+            url.split_once('?').is_none_or(|(_, query)| !query.contains(REDACTED)),
+            "the query of {url} is not recorded, because it may be confidential. Pass the whole URL again"
+        );
+    }
+    Ok(())
+}
+
 /// Returns the keys that `--set` and the arguments after `--` set.
 fn list_set_keys(flags: &RenderSource) -> BTreeSet<String> {
     let mut keys: BTreeSet<String> = parse_set(&flags.set).into_keys().map(str::to_owned).collect();
@@ -149,6 +167,7 @@ pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &P
             version: None,
             values: Vec::new(),
             set: Vec::new(),
+            public_values: Vec::new(),
             ..base
         };
     } else if flags.chart.is_some() && given.chart != recorded.chart && flags.chart != recorded.chart {
@@ -201,7 +220,7 @@ pub(super) fn apply_flags(recorded: &RenderSource, flags: &RenderSource, dir: &P
 }
 
 fn is_same_location(one: &str, other: &str) -> bool {
-    let resolve = |location: &str| std::path::absolute(remove_credentials(location)).map(|path| normalize(&path)).ok();
+    let resolve = |location: &str| std::path::absolute(redact_urls(location)).map(|path| normalize(&path)).ok();
     resolve(one) == resolve(other)
 }
 
@@ -233,7 +252,8 @@ pub(super) fn build(source: &RenderSource, dir: &Path) -> RenderSource {
     for location in locations(&mut record) {
         *location = record_location(location, dir);
     }
-    record.repo = source.repo.as_deref().map(remove_credentials);
+    record.repo = source.repo.as_deref().map(redact_urls);
+    record.source_url = source.source_url.as_deref().map(credentials::redact);
     // A later push would move the tag, and registries may delete the untagged artifact that a rollback needs.
     record.push = source.push.as_deref().and_then(|url| Some(oci_artifact::locate(url, &[], None).ok()?.0));
     record
@@ -243,7 +263,7 @@ pub(super) fn build(source: &RenderSource, dir: &Path) -> RenderSource {
 fn record_location(location: &str, dir: &Path) -> String {
     match std::path::absolute(location) {
         Ok(path) if path.exists() => make_relative(&normalize(&path), dir),
-        _ => remove_credentials(location),
+        _ => redact_urls(location),
     }
 }
 
@@ -261,6 +281,9 @@ pub(super) fn print_notes(mut record: RenderSource, is_file_known: bool) {
         eprintln!(
             "Note: these flags are recorded without their values, so --update and --check need them again: {flags}"
         );
+    }
+    if check_urls_complete(&record).is_err() {
+        eprintln!("Note: the query of a URL is not recorded, so --update and --check need that URL again.");
     }
     if !is_file_known && locations(&mut record).any(|location| location.starts_with('.')) {
         eprintln!("Note: the recorded paths are relative to this directory. For a file elsewhere, use --output-file.");
@@ -310,13 +333,9 @@ fn make_relative(path: &Path, dir: &Path) -> String {
     parts.join("/")
 }
 
-/// Removes `USER:PASSWORD@` from an HTTP or HTTPS URL.
-pub(super) fn remove_credentials(url: &str) -> String {
-    let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| scheme.contains("http")) else {
-        return url.to_owned();
-    };
-    let authority = rest.split('/').next().unwrap_or_default();
-    format!("{scheme}://{}", &rest[authority.rfind('@').map_or(0, |index| index + 1)..])
+/// Removes the user name and the password from each URL, and the value of each parameter that is not known to be public.
+pub(super) fn redact_urls(text: &str) -> String {
+    credentials::redact_where(text, |name| !PUBLIC_PARAMETERS.contains(&name))
 }
 
 /// Returns true for a value that names an image or a part of one, such as `image.tag=v2`. The status shows images anyway.

@@ -38,9 +38,9 @@ impl RolloutFile {
         self.rollout["metadata"]["name"].as_str().unwrap_or_default()
     }
 
-    /// Sets or removes an annotation.
+    /// Sets or removes an annotation. Its URLs lose their credentials, as in the clone URL of a CI job.
     pub fn annotate(&mut self, key: &str, value: Option<&str>) -> Result<()> {
-        self.set(&["metadata", "annotations"], key, json!(value))
+        self.set(&["metadata", "annotations"], key, json!(value.map(crds::credentials::redact)))
     }
 
     /// Sets a field of the spec or of the annotations. Null removes it.

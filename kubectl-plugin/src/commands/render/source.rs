@@ -11,7 +11,8 @@ use tokio::process::Command;
 
 use super::arguments::RenderSource;
 use super::directory;
-use super::record::remove_credentials;
+use super::record::redact_urls;
+use super::tool_flags::CREDENTIAL_FLAGS;
 
 /// Kinds that charts test for and that every supported cluster serves. Unlike `helm install`, `helm template` lists no
 /// kinds in `.Capabilities`, so a chart would fall back to a removed API version such as `policy/v1beta1`.
@@ -63,7 +64,8 @@ pub(super) async fn render_chart(source: &RenderSource, name: &str) -> Result<Ve
 
 /// Returns the name and the words of each flag in the arguments after `--`.
 pub(super) fn split_flags(args: &[String]) -> impl Iterator<Item = (&str, &[String])> {
-    args.chunk_by(|_, next| !next.starts_with('-')).map(|words| (words[0].split('=').next().unwrap_or_default(), words))
+    let is_value = |word: &String, next: &String| !next.starts_with('-') || CREDENTIAL_FLAGS.contains(&word.as_str());
+    args.chunk_by(is_value).map(|words| (words[0].split('=').next().unwrap_or_default(), words))
 }
 
 /// Returns the words of the flags that have one of these names.
@@ -97,7 +99,7 @@ fn helm_arguments(source: &RenderSource) -> Result<Vec<String>> {
 }
 
 /// Returns the objects that Helm or Kustomize prints, and its warnings.
-async fn render_once(source: &RenderSource, name: &str) -> Result<(Vec<Manifest>, String)> {
+pub(super) async fn render_once(source: &RenderSource, name: &str) -> Result<(Vec<Manifest>, String)> {
     let tool = if source.chart.is_some() { "helm" } else { "kubectl" };
     let release = source.release_name.as_deref().unwrap_or(name);
     let mut command = Command::new(tool);
@@ -152,9 +154,8 @@ pub(super) async fn run_tool(command: &mut Command) -> Result<(String, String)> 
     let tool = command.as_std().get_program().to_string_lossy().into_owned();
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
     let output = output.with_context(|| format!("failed to run {tool}; make sure that it is on your PATH"))?;
-    // Helm's errors quote the repository's URL with its password.
-    let stderr: String =
-        String::from_utf8_lossy(&output.stderr).split_inclusive(char::is_whitespace).map(remove_credentials).collect();
+    // Helm's errors quote the repository's URL with its password and query.
+    let stderr = redact_urls(&String::from_utf8_lossy(&output.stderr));
     ensure!(output.status.success(), "{tool} failed: {}", stderr.trim());
     Ok((String::from_utf8(output.stdout).with_context(|| format!("the output of {tool} is not UTF-8"))?, stderr))
 }

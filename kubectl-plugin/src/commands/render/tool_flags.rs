@@ -7,7 +7,7 @@ use serde_json::Value;
 /// The flags that set values by key.
 const SET_FLAGS: [&str; 5] = ["--set", "--set-file", "--set-json", "--set-literal", "--set-string"];
 /// Flags whose confidential value may start with `-`, and must not be taken for the name of a flag.
-const CREDENTIAL_FLAGS: [&str; 3] = ["--kube-token", "--password", "--username"];
+pub(super) const CREDENTIAL_FLAGS: [&str; 3] = ["--kube-token", "--password", "--username"];
 
 /// What an argument after `--` supplies, without its value.
 #[derive(Debug, PartialEq)]
@@ -39,6 +39,33 @@ pub(super) fn parse(args: &[String]) -> Vec<ToolFlag<'_>> {
         }
     }
     flags
+}
+
+/// Returns the values of credential flags, and the parts between the commas of each value whose key is confidential.
+pub(super) fn list_secrets(set: &[String], args: &[String], is_secret: fn(&str) -> bool) -> Vec<String> {
+    let mut secrets = Vec::new();
+    let mut assignments: Vec<&str> = set.iter().map(String::as_str).collect();
+    for (index, word) in args.iter().enumerate() {
+        let Some((flag, attached)) = split_word(word) else { continue };
+        let value = attached.or(args.get(index + 1).map(String::as_str)).unwrap_or_default();
+        if SET_FLAGS.contains(&flag) {
+            assignments.push(value);
+        } else if CREDENTIAL_FLAGS.contains(&flag) && flag != "--username" {
+            secrets.push(value.to_owned());
+        }
+    }
+    for text in assignments {
+        let mut key = "";
+        // Helm takes what follows a comma in a password for a key, and quotes it.
+        for part in text.split(',') {
+            let value;
+            (key, value) = part.split_once('=').unwrap_or((key, part));
+            if is_secret(key.rsplit('.').next().unwrap_or(key)) {
+                secrets.push(value.to_owned());
+            }
+        }
+    }
+    secrets
 }
 
 /// Returns the key in an entry of `requiredFlags` such as `--set a` or `-- --set-string a`.

@@ -154,6 +154,9 @@ pub enum TemplateError {
         "unknown placeholder {{{{{0}}}}}: must be {{{{cluster}}}}, {{{{namespace}}}}, {{{{workload}}}}, {{{{pods}}}}, {{{{revision}}}}, {{{{labels.KEY}}}} or {{{{window}}}}"
     )]
     Unknown(String),
+    /// The key in `{{labels.KEY}}` cannot be that of a label.
+    #[error("KEY in {{{{labels.KEY}}}} must be a label key, such as zone or example.com/zone")]
+    LabelKey,
     /// `{{` without `}}`.
     #[error("{{{{ must be followed by }}}}")]
     Unclosed,
@@ -227,7 +230,9 @@ impl std::str::FromStr for Template {
         if let Some(variable) = find_variable(text) {
             return Err(TemplateError::Variable(variable));
         }
-        Ok(Self { text: text.to_owned(), parts: split_parts(text, Part::parse)?, count: None })
+        let template = Self::parse_stored(text)?;
+        let is_invalid = |part: &Part| matches!(part, Part::Label(key) if !crds::is_label_key(key));
+        if template.parts.iter().any(is_invalid) { Err(TemplateError::LabelKey) } else { Ok(template) }
     }
 }
 
@@ -342,6 +347,11 @@ impl Part {
 }
 
 impl Template {
+    /// Parses the template of a stored run, which stays readable even if its label keys are invalid.
+    fn parse_stored(text: &str) -> Result<Self, TemplateError> {
+        Ok(Self { text: text.to_owned(), parts: split_parts(text, Part::parse)?, count: None })
+    }
+
     /// Returns whether the template has a placeholder for the member label `key`.
     pub(crate) fn reads_label(&self, key: &str) -> bool {
         self.parts.iter().any(|part| matches!(part, Part::Label(label) if label == key))
@@ -573,11 +583,24 @@ impl fmt::Display for Template {
     }
 }
 
-as_text!(Template);
+as_text!(Template, Template::parse_stored);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn rule_99_label_key_is_refused_in_a_spec_and_quoted_for_a_stored_run() {
+        "{{labels.topology.kubernetes.io/zone}} {{ labels.A_b }}".parse::<Template>().unwrap();
+        for key in ["zone=a; echo MARK; echo zone", "--all", "a-", "a/b/c", "A.io/b"] {
+            let text = format!("{{{{labels.{key}}}}}");
+            assert_eq!(text.parse::<Template>(), Err(TemplateError::LabelKey), "{key}");
+            assert!(serde_json::from_value::<Template>(text.into()).unwrap().reads_label(key));
+        }
+        let diagnosis = UnresolvedPlaceholder::Label("a; b".into()).describe(&"east".into());
+        let command = diagnosis.remedy.unwrap().command.unwrap();
+        assert_eq!(command, "kubectl label --overwrite membercluster east 'a; b'=VALUE");
+    }
 
     fn render_with_test_values(text: &str) -> String {
         let labels = BTreeMap::from([("zone".to_owned(), "a\"b\\c`".to_owned())]);
