@@ -322,10 +322,7 @@ fn check_replicas(replicas: &[ReplicaConfig], join: bool, has_etcd: bool, proble
         problems.require(ids.insert(id), &field("id"), || format!("'{id}' is used twice"));
         problems.require(*number > 0, &field("number"), || "0: must be 1 or more".to_owned());
         problems.require(raft_ids.insert(number), &field("number"), || format!("{number} is used twice"));
-        if problems.check_public(url, &field("url"), "replicas authenticate with their certificates") {
-            let is_valid = url.strip_prefix("https://").is_some_and(|rest| !rest.is_empty());
-            problems.require(is_valid, &field("url"), || format!("'{url}' must be https://host:port"));
-        }
+        problems.check_controller_url(url, &field("url"));
     }
 }
 
@@ -342,6 +339,14 @@ impl Problems {
         let is_public = !crds::credentials::is_in_address(address);
         self.require(is_public, field, || format!("must not contain a user name, a password or a token; {advice}"));
         is_public
+    }
+
+    /// Checks a URL at which agents or other replicas reach a controller.
+    fn check_controller_url(&mut self, url: &str, field: &str) {
+        if self.check_public(url, field, "clients authenticate with their certificates") {
+            let is_valid = url.strip_prefix("https://").is_some_and(|rest| !rest.is_empty());
+            self.require(is_valid, field, || format!("'{url}' must be https://host:port"));
+        }
     }
 
     fn require(&mut self, condition: bool, field: &str, message: impl FnOnce() -> String) {
@@ -446,6 +451,38 @@ store:
 
     fn problems(text: &str) -> String {
         Config::parse(text, None, None).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn rule_98_credentials_are_refused_in_every_address_and_never_quoted() {
+        let sections = [
+            "prometheus: {sources: [{name: a, address: '@'}]}",
+            "prometheus: {sources: [{name: a, address: a, externalUrl: '@'}]}",
+            "prometheus: {sources: [{name: a, address: a, oauth2: {tokenUrl: '@', clientId: a, clientSecretFile: /s}}]}",
+            "prometheus: {sources: [{name: a, address: a, headers: {X-Api-Key: '@'}}]}",
+            "prometheus: {sources: [{name: a, address: a, basicAuth: '@'}]}",
+            "web: {sources: [{name: a, address: '@'}]}",
+            "alerts: {alertmanagers: [{address: '@'}]}",
+            "alerts: {externalUrl: '@'}",
+            "notifications: {externalUrl: '@'}",
+            "notifications: {receivers: [{name: a, address: '@', signingKeyFile: /k}]}",
+            "gates: {allowedPrometheusOrigins: ['@']}",
+            "registries: [{url: '@'}]",
+            "  etcd: {endpoints: ['@']}",
+        ];
+        let mut files = Vec::from(sections.map(|section| format!("{VALID_CONFIG}{section}")));
+        files.push(VALID_CONFIG.replace("https://127.0.0.1:1", "@"));
+        files.push(VALID_CONFIG.replace("tls: {dir: /tls}", "enrollment: {address: '@'}"));
+        for address in
+            ["https://me:MARK@a:1", "https://MARK@a", "me:MARK@a:1", "https://me:x/MARK@a", "https://a?token=MARK"]
+        {
+            for file in &files {
+                let message = problems(&file.replace('@', address));
+                assert!(!message.contains("MARK"), "{message}");
+            }
+        }
+        let plaintext = format!("{VALID_CONFIG}  etcd: {{endpoints: ['a:1'], user: me, passwordFile: /p}}");
+        assert!(problems(&plaintext).contains("would be sent unencrypted"));
     }
 
     #[test]

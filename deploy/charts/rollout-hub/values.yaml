@@ -284,7 +284,7 @@ dashboard:
     annotations: {}
 
 operations:
-  # Port for `/healthz`, `/readyz` and `/metrics`.
+  # Port for `/healthz`, `/readyz` and `/metrics`. It accepts both HTTP and HTTPS.
   port: 8081
   # Require a hub token with RBAC permission to `get` the non-resource URL `/metrics`. The metrics contain member and
   # rollout names.

@@ -13,7 +13,8 @@ hub:
   # Base URLs of the controller's agent listener, for example `["https://rollout.example.com:7443"]`. The agent fails
   # over to the next URL when one is unreachable. Defaults to the URLs from enrollment.
   urls: []
-  # Proxy for connections to the hub, for example `http://proxy:3128`.
+  # Proxy for connections to the hub, for example `http://proxy:3128`. For a proxy with a password, set
+  # `CLUSTER_AGENT_PROXY` from a Secret in `extraEnv` instead.
   proxy: ""
   # Namespace of the controller, if this cluster is the hub. The agent cannot change anything in it. Helm detects it at
   # installation. Set it if the chart is rendered without cluster access and the namespace is not `rollout-system`.

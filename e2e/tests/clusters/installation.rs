@@ -93,11 +93,14 @@ async fn metrics_require_permission(fleet: &InstalledFleet) {
     let kubectl = fleet.hub.kubectl();
     kubectl.ok(&["create", "serviceaccount", "prometheus"]).await.unwrap();
     let token = kubectl.ok(&["create", "token", "prometheus"]).await.unwrap();
-    let url = format!("http://{}:8081/metrics", fleet.controller_ips().await[0]);
-    let get = async || {
-        let http = reqwest::Client::builder().no_proxy().build().unwrap();
-        http.get(&url).bearer_auth(token.trim()).send().await.unwrap().status()
-    };
+    // Verify the controller as the chart's ServiceMonitor does (rule 98).
+    let ca = ["get", "-n=rollout-system", "configmap", crds::JOIN_CONFIG_MAP, r"-o=jsonpath={.data.ca\.crt}"];
+    let ca = reqwest::Certificate::from_pem_bundle(kubectl.ok(&ca).await.unwrap().as_bytes()).unwrap();
+    let address = format!("{}:8081", fleet.controller_ips().await[0]).parse().unwrap();
+    let https = reqwest::Client::builder().no_proxy().tls_certs_only(ca).resolve(mtls::REPLICA_DNS_NAME, address);
+    let https = https.build().unwrap();
+    let url = format!("https://{}:8081/metrics", mtls::REPLICA_DNS_NAME);
+    let get = async || https.get(&url).bearer_auth(token.trim()).send().await.unwrap().status();
     assert_eq!(get().await, 403);
     kubectl.apply_server_side(&yaml_from_guide("rollout-metrics")).await.unwrap();
     let bind = ["create", "clusterrolebinding", "prometheus", "--clusterrole=rollout-metrics"];

@@ -33,6 +33,7 @@ mod conflicts;
 mod connection_types;
 mod control_planes;
 mod crashes;
+mod credentials;
 mod dashboard;
 mod data_safety;
 mod default_gate;

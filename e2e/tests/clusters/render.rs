@@ -19,7 +19,7 @@ const RENDER_CHART: &str = "kubectl-clusterrollout render web --chart chart -n s
 const TO_JSON: &str = "kubectl patch --local --type=merge --patch={} -o json -f -";
 
 /// Returns a shell without a kubeconfig, in a directory with an empty chart and the given files.
-async fn shell_with_files(files: &[(&str, &str)]) -> (TestDir, Shell) {
+pub(crate) async fn shell_with_files(files: &[(&str, &str)]) -> (TestDir, Shell) {
     let dir = TestDir::new("render").unwrap();
     for (name, text) in files.iter().chain(&[("chart/Chart.yaml", "{apiVersion: v2, name: web, version: 1.0.0}")]) {
         let path = dir.path().join(name);
@@ -40,7 +40,7 @@ fn object_names(spec: &Value) -> Vec<String> {
     manifests.map(|manifest| crds::Manifest(manifest.clone()).object().to_string()).collect()
 }
 
-fn config_map(name: &str) -> String {
+pub(crate) fn config_map(name: &str) -> String {
     format!("apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: {name}\n")
 }
 
@@ -125,6 +125,23 @@ async fn unstable_output_and_secret_data_are_refused_without_printing_values() {
     let output = shell.run(&format!("! {RENDER_CHART}")).await;
     assert_contains_all(&output, &["Secret login", ".stringData.key", "--helm-release", "ConfigMap stamp", ".data.at"]);
     assert!(!output.contains("hunter"), "{output}");
+}
+
+#[tokio::test]
+async fn refusal_of_a_secret_names_the_values_that_turn_it_off() {
+    let secret = config_map("login").replace("ConfigMap", "Secret") + "stringData: {key: a}";
+    let template = format!(
+        "{}{{{{ if .Values.cache.enabled }}}}\n---\n{}{{{{ if .Values.cache.login }}}}\n---\n{secret}\n{{{{ end }}}}{{{{ end }}}}",
+        config_map("app"),
+        config_map("cache")
+    );
+    let values = "{cache: {enabled: true, login: true}, debug: false}";
+    let (_dir, shell) =
+        shell_with_files(&[("chart/templates/all.yaml", &template), ("chart/values.yaml", values)]).await;
+    let output = shell.run(&format!("! {RENDER_CHART}")).await;
+    let flags = "\n  --set cache.login=false\n  --set cache.enabled=false (also removes 1 other object)\nIf";
+    assert_contains_all(&output, &[flags, "--helm-release"]);
+    shell.run(&format!("{RENDER_CHART} --set cache.login=false")).await;
 }
 
 #[tokio::test]
@@ -292,7 +309,7 @@ async fn kubectl_reads_the_output_like_the_input() {
 }
 
 /// Serves a repository with one chart until the test ends. Returns a shell that has its address in `$HOST`.
-async fn serve_chart(shell: &Shell, dir: &Path, chart: &Path) -> Shell {
+pub(crate) async fn serve_chart(shell: &Shell, dir: &Path, chart: &Path) -> Shell {
     shell.with_env("CHART", chart).run(r#"helm package "$CHART" -d repo; helm repo index repo"#).await;
     let root = dir.join("repo");
     let read = move |uri: axum::http::Uri| std::future::ready(std::fs::read(root.join(&uri.path()[1..])).unwrap());

@@ -107,8 +107,7 @@ pub(super) fn validate(
         format!("{ca_seconds}: must be at least {min_ca_seconds} ({MIN_CA_LIFETIME_FACTOR} times certificateSeconds) and at most 100 years")
     });
     for url in address.split(',').filter(|url| !url.is_empty()) {
-        let is_valid = url.strip_prefix("https://").is_some_and(|rest| !rest.is_empty());
-        problems.require(is_valid, "enrollment.address", || format!("'{url}' must be https://host:port"));
+        problems.check_controller_url(url, "enrollment.address");
     }
     let lifetimes = Lifetimes {
         certificate: Duration::from_secs(certificate_seconds),

@@ -174,7 +174,7 @@ mod tests {
         let etcd = etcd.unwrap();
         assert_eq!(etcd.endpoints, ["b:1", "c:2"]);
         assert_eq!(etcd.tls, Some(EtcdTls { ca: "/ca".into(), client_certificate: None }));
-        assert!(parse("", Some("zookeeper://a:1")).1.contains("'zookeeper://a:1' must be etcd://host:port"));
+        assert!(parse("", Some("zookeeper://a:1")).1.contains("--store: must be etcd://host:port"));
     }
 
     #[test]

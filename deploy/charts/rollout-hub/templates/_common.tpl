@@ -41,6 +41,41 @@ cannot read values.yaml, so `make bases` copies the defaults to files/defaults.y
 {{- end -}}
 {{- end }}
 
+{{- /*
+Fails if an address, a header or a token parameter has credentials, which would end up in a ConfigMap or a pod spec. Takes a
+value, its path, and the next step. The schema lets such addresses pass, because its errors quote them.
+*/ -}}
+{{- define "rollout-hub.refuseCredentials" -}}
+{{- $value := index . 0 }}{{ $path := index . 1 }}{{ $advice := index . 2 -}}
+{{- if kindIs "map" $value -}}
+{{- range $key, $item := $value -}}
+{{- include "rollout-hub.refuseCredentials" (list $item (printf "%s.%s" $path $key) $advice) -}}
+{{- end -}}
+{{- else if kindIs "slice" $value -}}
+{{- range $index, $item := $value -}}
+{{- include "rollout-hub.refuseCredentials" (list $item (printf "%s[%d]" $path $index) $advice) -}}
+{{- end -}}
+{{- else if kindIs "string" $value -}}
+{{- $names := list -}}
+{{- if regexMatch `\.(headers|endpointParams)\.[^.]+$` $path -}}
+{{- $names = list (splitList "." $path | last) -}}
+{{- else if regexMatch `\.(address|endpoints?|proxy|urls?|externalUrl|tokenUrl|allowedPrometheusOrigins)(\[\d+\])?$` $path -}}
+{{- $takesQuery := regexMatch `^prometheus\.(url|sources\[\d+\]\.address)$|\.tokenUrl$|^(alerts|notifications)\.externalUrl$` $path -}}
+{{- if contains "@" $value -}}
+{{- fail (printf "%s must not contain credentials, or another @; %s" $path $advice) -}}
+{{- else if and (contains "?" $value) (not $takesQuery) -}}
+{{- fail (printf "%s must not contain credentials, or another query; %s" $path $advice) -}}
+{{- end -}}
+{{- $names = regexFindAll `[?&#][^?&#=]*=` $value -1 -}}
+{{- end -}}
+{{- range $names -}}
+{{- if regexMatch `^(auth|jwt|key|pass|pwd|sig)$|(accesskey|apikey|applicationkey|authkey|authorization|cookie|credential|credentials|licensekey|passphrase|passwd|password|privatekey|secret|secretkey|signature|subscriptionkey|token)$` (regexReplaceAll "[^a-z0-9]" (lower .) "") -}}
+{{- fail (printf "%s must not contain credentials; %s" $path $advice) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
 {{- /* Selectors are immutable, so they depend on neither the release nor the values. */ -}}
 {{- define "rollout-hub.selector" -}}
 app.kubernetes.io/name: {{ include "rollout-hub.name" . }}

@@ -1,4 +1,17 @@
 {{- include "rollout-hub.completeValues" . -}}
+{{- $server := "use basicAuth, secretRef, oauth2, or a header with a file or secretRef" }}
+{{- range $key, $advice := dict
+  "agents" "agents authenticate with their certificates"
+  "alerts" (printf "for an Alertmanager, %s" $server)
+  "gates" (printf "add an entry to prometheus.sources, and %s" $server)
+  "notifications" (printf "for a receiver, put the address in addressSecretRef, or %s" $server)
+  "prometheus" (printf "in an entry of prometheus.sources, %s" $server)
+  "registries" "use secretRef"
+  "store" "use store.etcd.user and store.etcd.filesSecretName"
+  "traces" "send traces to a collector that adds them"
+  "web" $server }}
+{{- include "rollout-hub.refuseCredentials" (list (get $.Values $key) $key $advice) }}
+{{- end }}
 {{- $name := include "rollout-hub.name" . }}
 apiVersion: v1
 kind: ConfigMap

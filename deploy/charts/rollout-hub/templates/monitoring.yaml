@@ -14,8 +14,19 @@ spec:
       {{- include "rollout-hub.selector" $ | nindent 6 }}
   endpoints:
   - port: operations
+    {{- if $.Values.operations.login }}
     # Prometheus needs RBAC permission to scrape /metrics. See docs/operations/monitoring.md.
     bearerTokenFile: /var/run/secrets/kubernetes.io/serviceaccount/token
+    scheme: https
+    tlsConfig:
+      serverName: global-controller.rollout.example.com
+      ca:
+        {{- with $.Values.tls.secretSuffix }}
+        secret: {name: {{ include "rollout-hub.name" $ }}-0-{{ . }}, key: ca.crt}
+        {{- else }}
+        configMap: {name: rollout-join, key: ca.crt}
+        {{- end }}
+    {{- end }}
 {{- if $.Values.remoteAgents.replicas }}
 ---
 apiVersion: monitoring.coreos.com/v1

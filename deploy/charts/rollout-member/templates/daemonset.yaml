@@ -1,4 +1,10 @@
 {{- include "rollout-member.completeValues" . -}}
+{{- range $key, $advice := dict
+  "hub" "the agent authenticates with its certificate; for a proxy with a password, set CLUSTER_AGENT_PROXY from a Secret in extraEnv"
+  "prometheus" "put them in the Secret prometheus.filesSecretName, and set passwordKey, tokenKey, headerKeys or oauth2.clientSecretKey"
+  "traces" "send traces to a collector that adds them" }}
+{{- include "rollout-member.refuseCredentials" (list (get $.Values $key) $key $advice) }}
+{{- end }}
 {{- $name := include "rollout-member.name" . }}
 {{- if and .Values.tls.secretName (not .Values.member.name) }}
 {{- fail "member.name is required with tls.secretName; set it to the name of this cluster's MemberCluster on the hub" }}

@@ -12,7 +12,7 @@ use tokio::process::Command;
 use super::arguments::RenderSource;
 use super::directory;
 use super::record::redact_urls;
-use super::tool_flags::CREDENTIAL_FLAGS;
+use super::tool_flags::{CREDENTIAL_FLAGS, split_word};
 
 /// Kinds that charts test for and that every supported cluster serves. Unlike `helm install`, `helm template` lists no
 /// kinds in `.Capabilities`, so a chart would fall back to a removed API version such as `policy/v1beta1`.
@@ -65,7 +65,8 @@ pub(super) async fn render_chart(source: &RenderSource, name: &str) -> Result<Ve
 /// Returns the name and the words of each flag in the arguments after `--`.
 pub(super) fn split_flags(args: &[String]) -> impl Iterator<Item = (&str, &[String])> {
     let is_value = |word: &String, next: &String| !next.starts_with('-') || CREDENTIAL_FLAGS.contains(&word.as_str());
-    args.chunk_by(is_value).map(|words| (words[0].split('=').next().unwrap_or_default(), words))
+    args.chunk_by(is_value)
+        .map(|words| (split_word(&words[0]).map_or("an argument without a flag", |(flag, _)| flag), words))
 }
 
 /// Returns the words of the flags that have one of these names.

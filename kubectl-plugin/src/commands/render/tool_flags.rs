@@ -75,7 +75,7 @@ pub(super) fn find_required_key(entry: &str) -> Option<&str> {
 }
 
 /// Splits `--name=value`, `-f=value` or `-fvalue`. Returns `None` for a word that is not a flag.
-fn split_word(word: &str) -> Option<(&str, Option<&str>)> {
+pub(super) fn split_word(word: &str) -> Option<(&str, Option<&str>)> {
     if word.starts_with("--") {
         return Some(word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value))));
     }
