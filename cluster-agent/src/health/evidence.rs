@@ -80,5 +80,5 @@ pub(super) fn waiting_reason(container: &ContainerStatus) -> Option<&str> {
 }
 
 fn sanitize_line(text: &str) -> String {
-    crds::truncate_middle(text.replace(char::is_control, " ").trim_end(), MAX_LINE_CHARS)
+    crds::truncate_middle(crds::credentials::redact(text).replace(char::is_control, " ").trim_end(), MAX_LINE_CHARS)
 }

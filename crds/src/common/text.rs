@@ -14,12 +14,12 @@ pub fn is_unprintable(character: char) -> bool {
     character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// Shortens a message to at most `max_chars` characters.
+/// Shortens a message to at most `max_chars` characters, and removes the credentials from its URLs (rule 98).
 ///
 /// An API server often echoes the entire rejected value before it gives the reason. Long values in braces are therefore
 /// always elided, and any remaining excess is cut from the middle, never from the end.
 pub fn shorten_message(message: &str, max_chars: usize) -> String {
-    truncate_middle(&elide_long_values(message), max_chars)
+    truncate_middle(&elide_long_values(&crate::credentials::redact(message)), max_chars)
 }
 
 /// Truncates text to at most `max_chars` characters by cutting the middle, because the end usually gives the next step.
@@ -143,6 +143,14 @@ mod tests {
         assert_eq!(shorten_message(&message, 500), expected);
         let short = r#"Invalid value: {"a":"b"}: no"#;
         assert_eq!(shorten_message(short, 500), short);
+    }
+
+    #[test]
+    fn rule_98_message_of_another_component_loses_credentials() {
+        assert_eq!(
+            shorten_message("failed to fetch https://ci:MARK@a/b: 401", 500),
+            "failed to fetch https://a/b: 401"
+        );
     }
 
     #[test]

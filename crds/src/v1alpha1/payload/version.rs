@@ -98,3 +98,14 @@ pub fn version_of_workload<'a>(
         None => version_of_images(images.map(|(_, image)| image.as_str())),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rule_98_link_has_no_credentials() {
+        let annotations = [(SOURCE_ANNOTATION.to_owned(), "https://ci:MARK@example.com/shop.git".to_owned())].into();
+        assert_eq!(RevisionInfo::from_annotations(&annotations).source, "https://example.com/shop.git");
+    }
+}

@@ -161,9 +161,13 @@ impl Syntax {
 
     /// Checks that `value` may follow the text `before`. The error is the requirement that it violates.
     fn check_value(self, before: &str, value: &str) -> Result<(), &'static str> {
+        let has_pods = value.split("{{").skip(1).any(|rest| rest.trim_start().starts_with("pods"));
         let value = without_placeholders(value);
         let (is_valid, requirement) = match self {
             Self::Text | Self::Job => return Ok(()),
+            Self::CommandLine | Self::ExpandedVariable if has_pods => {
+                (false, "is part of a command line, so it must not contain {{pods}}, which is a regular expression")
+            }
             Self::CommandLine | Self::ExpandedVariable => return check_in_command_line(before, &value),
             Self::Url
                 if before.split_once("://").is_some_and(|(_, host)| !host.contains('/'))
@@ -305,7 +309,7 @@ mod tests {
             assert!(accepts("command: [sh, -c, 'test \"$A\"'], env: [{name: A, value: '@'}]", value), "{value}");
         }
         for (container, valid, invalid) in [
-            (script, "{{workload}}-v2", "{{;}}"),
+            (script, "{{workload}}-v2", "{{ pods }}"),
             (script, "-1", "-inf"),
             ("args: ['test --name=\"@\"']", "", "\"; true \""),
             ("args: [--message, '@']", "any; text", "--help"),

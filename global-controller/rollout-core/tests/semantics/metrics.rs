@@ -532,6 +532,7 @@ fn rule_46_address_needs_no_source_and_excludes_one() {
         (both, "spec.analysis.prometheus.source"),
         ("{prometheus: {}}", "spec.analysis.prometheus.source"),
         ("{prometheus: {address: 'http://me:secret@prometheus'}}", "spec.analysis.prometheus.address"),
+        ("{prometheus: {address: 'http://prometheus?authKey=secret'}}", "spec.analysis.prometheus.address"),
     ] {
         assert_eq!(invalid_fields(|spec| spec.analysis = Some(analysis.to_owned())), [field], "{analysis}");
     }
