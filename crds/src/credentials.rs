@@ -92,11 +92,11 @@ fn redact_url(word: &str, is_secret: fn(&str) -> bool) -> String {
 
 /// Returns the position after `USER:PASSWORD@` in what follows the scheme of a URL.
 fn find_host(rest: &str) -> Option<usize> {
-    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let head = rest.split(['/', '?', '#']).next().unwrap_or_default();
     // What follows the colon is not a port if the password has a delimiter that is not escaped.
-    let is_cut = !authority.starts_with('[')
-        && authority.split_once(':').is_some_and(|(_, port)| !port.bytes().all(|byte| byte.is_ascii_digit()));
-    let at = authority.rfind('@').or_else(|| rest.rfind('@').filter(|_| is_cut))?;
+    let is_cut = !head.starts_with('[')
+        && head.split_once(':').is_some_and(|(_, port)| !port.bytes().all(|byte| byte.is_ascii_digit()));
+    let at = head.rfind('@').or_else(|| rest.rfind('@').filter(|_| is_cut))?;
     (!rest[at..].starts_with("@sha256:")).then_some(at + 1)
 }
 

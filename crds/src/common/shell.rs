@@ -1,4 +1,4 @@
-//! Builds the commands that messages suggest. Users paste them into a shell, often with more rights than the author of a name.
+//! Builds the commands that messages suggest. Users paste them into a shell, often with more permissions than the author of a name.
 
 use std::fmt::{self, Display};
 
