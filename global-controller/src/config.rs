@@ -117,7 +117,7 @@ pub struct Listen {
     /// A second dashboard listener, for an ingress. It lets `dashboard` stay on loopback, where port-forwards arrive.
     #[serde(default)]
     pub exposed: Option<SocketAddr>,
-    /// The listener for `/healthz`, `/readyz` and `/metrics` (plain HTTP).
+    /// The listener for `/healthz`, `/readyz` and `/metrics` (plain HTTP or TLS).
     pub operations: SocketAddr,
 }
 
@@ -223,7 +223,7 @@ impl Config {
             notifications,
             registries,
             log,
-        } = crds::yaml::from_str(text)?;
+        } = crds::yaml::from_str(text).map_err(|error| redact_parse_error(&error))?;
         let id = id.map(str::to_owned).or(file_id).unwrap_or_default();
         let replicas: Vec<_> = store.replicas.into_iter().map(ReplicaSection::into_config).collect();
         let mut problems = Problems::default();
@@ -288,6 +288,17 @@ impl Config {
     }
 }
 
+/// Removes the string that a type error quotes, which may be a password in the place of its file or Secret.
+fn redact_parse_error(error: &crds::yaml::Error) -> crds::yaml::Error {
+    let message = error.to_string();
+    let around = message.split_once(" string \"").zip(message.rsplit_once("\", expected "));
+    let message = match around {
+        Some(((before, _), (_, after))) => format!("{before} string, expected {after}"),
+        None => crds::credentials::redact(&message),
+    };
+    serde::de::Error::custom(message)
+}
+
 fn parse_tick(election_timeout_millis: Option<u64>, problems: &mut Problems) -> std::time::Duration {
     let Some(millis) = election_timeout_millis else { return store::Config::TICK };
     problems.require((200..=5000).contains(&millis), "store.electionTimeoutMillis", || {
@@ -311,8 +322,7 @@ fn check_replicas(replicas: &[ReplicaConfig], join: bool, has_etcd: bool, proble
         problems.require(ids.insert(id), &field("id"), || format!("'{id}' is used twice"));
         problems.require(*number > 0, &field("number"), || "0: must be 1 or more".to_owned());
         problems.require(raft_ids.insert(number), &field("number"), || format!("{number} is used twice"));
-        let is_valid = url.strip_prefix("https://").is_some_and(|rest| !rest.is_empty());
-        problems.require(is_valid, &field("url"), || format!("'{url}' must be https://host:port"));
+        problems.check_controller_url(url, &field("url"));
     }
 }
 
@@ -321,7 +331,22 @@ struct Problems(Vec<ConfigProblem>);
 
 impl Problems {
     fn add(&mut self, field: &str, message: String) {
-        self.0.push(ConfigProblem { field: field.to_owned(), message });
+        self.0.push(ConfigProblem { field: field.to_owned(), message: crds::credentials::redact(&message) });
+    }
+
+    /// Refuses an address with credentials, and returns whether it has none. The configuration is a `ConfigMap` (rule 98).
+    fn check_public(&mut self, address: &str, field: &str, advice: &str) -> bool {
+        let is_public = !crds::credentials::is_in_address(address);
+        self.require(is_public, field, || format!("must not contain a user name, a password or a token; {advice}"));
+        is_public
+    }
+
+    /// Checks a URL at which agents or other replicas reach a controller.
+    fn check_controller_url(&mut self, url: &str, field: &str) {
+        if self.check_public(url, field, "clients authenticate with their certificates") {
+            let is_valid = url.strip_prefix("https://").is_some_and(|rest| !rest.is_empty());
+            self.require(is_valid, field, || format!("'{url}' must be https://host:port"));
+        }
     }
 
     fn require(&mut self, condition: bool, field: &str, message: impl FnOnce() -> String) {
@@ -426,6 +451,38 @@ store:
 
     fn problems(text: &str) -> String {
         Config::parse(text, None, None).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn rule_98_credentials_are_refused_in_every_address_and_never_quoted() {
+        let sections = [
+            "prometheus: {sources: [{name: a, address: '@'}]}",
+            "prometheus: {sources: [{name: a, address: a, externalUrl: '@'}]}",
+            "prometheus: {sources: [{name: a, address: a, oauth2: {tokenUrl: '@', clientId: a, clientSecretFile: /s}}]}",
+            "prometheus: {sources: [{name: a, address: a, headers: {X-Api-Key: '@'}}]}",
+            "prometheus: {sources: [{name: a, address: a, basicAuth: '@'}]}",
+            "web: {sources: [{name: a, address: '@'}]}",
+            "alerts: {alertmanagers: [{address: '@'}]}",
+            "alerts: {externalUrl: '@'}",
+            "notifications: {externalUrl: '@'}",
+            "notifications: {receivers: [{name: a, address: '@', signingKeyFile: /k}]}",
+            "gates: {allowedPrometheusOrigins: ['@']}",
+            "registries: [{url: '@'}]",
+            "  etcd: {endpoints: ['@']}",
+        ];
+        let mut files = Vec::from(sections.map(|section| format!("{VALID_CONFIG}{section}")));
+        files.push(VALID_CONFIG.replace("https://127.0.0.1:1", "@"));
+        files.push(VALID_CONFIG.replace("tls: {dir: /tls}", "enrollment: {address: '@'}"));
+        for address in
+            ["https://me:MARK@a:1", "https://MARK@a", "me:MARK@a:1", "https://me:x/MARK@a", "https://a?token=MARK"]
+        {
+            for file in &files {
+                let message = problems(&file.replace('@', address));
+                assert!(!message.contains("MARK"), "{message}");
+            }
+        }
+        let plaintext = format!("{VALID_CONFIG}  etcd: {{endpoints: ['a:1'], user: me, passwordFile: /p}}");
+        assert!(problems(&plaintext).contains("would be sent unencrypted"));
     }
 
     #[test]

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use crate::arguments::{Connection, ControllerOptions, Files};
 use crate::commands::plan::files::{AppliedObjects, read_previewed_files};
 use crate::commands::plan::strategy::{format_preview, request_preview};
-use crate::output::{format_health, format_object_diff, print_sanitized};
+use crate::output::{format_health, format_object_diff};
 use crate::port_forward::connect_to_controller;
 use crate::registry::pull_manifests;
 
@@ -115,7 +115,7 @@ async fn print_strategy_diff(hub: &HubClient, new: &RolloutStrategy) -> Result<b
     let change = if old.is_some() { ObjectChange::Changed } else { ObjectChange::Added };
     let diff = fields.into_object_diff(format!("RolloutStrategy {name}"), change);
     let text = diff.as_ref().map_or_else(|| format!("RolloutStrategy {name}: no changes\n"), format_object_diff);
-    print_sanitized(&format!("{}\n", text.trim_start()));
+    print!("{}", format!("{}\n", text.trim_start()));
     Ok(diff.is_some())
 }
 
@@ -131,7 +131,7 @@ async fn print_strategy_users(
         let address = connect_to_controller(connection, options).await?;
         request_preview(&address.url, strategy, applied).await
     };
-    print_sanitized(&match preview.await {
+    print!("{}", match preview.await {
         Ok(preview) => format!("{}\n", format_preview(&preview, applied)),
         Err(error) => format!("Warning: the rollouts that use this strategy are not listed: {error:#}\n\n"),
     });
@@ -154,16 +154,14 @@ async fn print_diff(hub: &HubClient, new: &ClusterScopeRollout, arguments: &Diff
         Some(_) => "no changes".to_owned(),
     };
     let warnings = old.map(|old| format_warnings(old, new)).unwrap_or_default();
-    print_sanitized(&format!("{name}: {summary}\n{warnings}"));
-    print_sanitized(&diffs.iter().map(format_object_diff).collect::<String>());
+    print!("{name}: {summary}\n{warnings}");
+    print!("{}", diffs.iter().map(format_object_diff).collect::<String>());
     // The same revision has the same objects, so it needs no registry.
     if has_new_revision {
         let old_objects = read_objects(old.map(|old| &old.spec), arguments).await?;
         let new_objects = read_objects(Some(&new.spec), arguments).await?;
-        print_sanitized(
-            &compare_objects(&old_objects, &new_objects).iter().map(format_object_diff).collect::<String>(),
-        );
-        print_sanitized(&old.and_then(|old| format_image_hold(old, new, &new_objects.manifests)).unwrap_or_default());
+        print!("{}", compare_objects(&old_objects, &new_objects).iter().map(format_object_diff).collect::<String>(),);
+        print!("{}", old.and_then(|old| format_image_hold(old, new, &new_objects.manifests)).unwrap_or_default());
     }
     println!();
     Ok(differs)
@@ -177,9 +175,8 @@ fn format_warnings(old: &ClusterScopeRollout, new: &ClusterScopeRollout) -> Stri
     if let Some(revision) = spec_revision(new).filter(|revision| status.quarantined_revisions.contains(revision)) {
         warnings.push(format!(
             "Warning: revision {} is quarantined, so applying it rolls nothing out. Change the payload, or apply it and \
-             run: kubectl clusterrollout retry {name} --reason REASON\n",
-            format_revision(&status, &revision)
-        ));
+             run: {}\n",
+            format_revision(&status, &revision), crds::command!("kubectl clusterrollout retry {name} --reason REASON", name)));
     }
     let is_complete = status.phase == Some(Phase::Succeeded) && status.counts.healthy == status.counts.total;
     if !is_complete || status.accepted_revision != spec_revision(old) {
@@ -211,9 +208,9 @@ fn format_image_hold(old: &ClusterScopeRollout, new: &ClusterScopeRollout, manif
     }
     Some(format!(
         "\nWarning: this revision would be held, because a user rolled back image {}. Replace the image, or apply the \
-         revision and run: kubectl clusterrollout resume {} --reason REASON\n",
+         revision and run: {}\n",
         Vec::from_iter(images).join(", "),
-        old.name_any()
+        crds::command!("kubectl clusterrollout resume {name} --reason REASON", name = old.name_any())
     ))
 }
 

@@ -19,7 +19,7 @@ use serde_json::value::RawValue;
 use crate::arguments::{Connection, ControllerOptions, Format, parse_image_text, parse_rollout_name, rollout_names};
 use crate::controller::{StageTotals, get_workloads, search_images};
 use crate::namespaces::Namespaces;
-use crate::output::{fit_columns, print, print_sanitized, rollback_window_end, sanitize_line};
+use crate::output::{fit_columns, print, rollback_window_end, sanitize_line};
 use crate::port_forward::connect_to_controller;
 use crate::time::format_age;
 
@@ -155,7 +155,7 @@ async fn find_image(hub: &HubClient, connection: &Connection, options: &GetArgum
         search = images::select_rollouts(&search, names);
     }
     match options.output {
-        ListFormat::Table | ListFormat::Wide => print_sanitized(&images::format_matches(&search)),
+        ListFormat::Table | ListFormat::Wide => print!("{}", images::format_matches(&search)),
         ListFormat::Name => images::affected_rollouts(&search).for_each(|name| print_name(name)),
         ListFormat::Json => print(&search, Format::Json)?,
         ListFormat::Yaml => print(&search, Format::Yaml)?,
@@ -178,11 +178,12 @@ async fn print_workloads(connection: &Connection, controller: &ControllerOptions
     });
     let Ok(Ok(page)) = tokio::time::timeout(WORKLOADS_TIMEOUT, request).await else {
         eprintln!(
-            "Warning: the controller did not list the workloads. For the cause: kubectl clusterrollout history {name}"
+            "Warning: the controller did not list the workloads. For the cause: {}",
+            crds::command!("kubectl clusterrollout history {name}", name)
         );
         return Vec::new();
     };
-    print_sanitized(&images::format_workloads(&page.workloads));
+    print!("{}", images::format_workloads(&page.workloads));
     if page.workloads_truncated {
         eprintln!("Warning: only the first workloads are listed");
     }
@@ -201,10 +202,10 @@ async fn print_rollouts(
             return Ok(());
         }
         ListFormat::Table | ListFormat::Wide => {
-            print_sanitized(&format_table(rollouts, options.output, Timestamp::now()));
+            print!("{}", format_table(rollouts, options.output, Timestamp::now()));
             if let Some(rollout) = single {
                 let reported = print_workloads(connection, &options.controller, &rollout.name_any()).await;
-                print_sanitized(&pipeline::format_pipeline(rollout, &reported, Timestamp::now()));
+                print!("{}", pipeline::format_pipeline(rollout, &reported, Timestamp::now()));
             }
             return Ok(());
         }
@@ -248,7 +249,10 @@ pub(crate) fn parse_rollout(object: &RawValue) -> Result<ClusterScopeRollout> {
     serde_json::from_str(object.get()).map_err(|error| {
         let name =
             serde_json::from_str(object.get()).map_or_else(|_| String::new(), |NamedObject { metadata }| metadata.name);
-        anyhow!("skipping rollout \"{name}\": failed to parse it: {error} (see kubectl describe csro {name})")
+        anyhow!(
+            "skipping rollout \"{name}\": failed to parse it: {error} (see {})",
+            crds::command!("kubectl describe csro {name}", name)
+        )
     })
 }
 

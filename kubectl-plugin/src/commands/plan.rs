@@ -108,7 +108,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
     previews.retain(|preview| applied.rollouts.is_empty() || (preview.is_changed && !preview.rollouts.is_empty()));
     if arguments.output == Format::Table {
         let strategies = previews.iter().map(|preview| strategy::format_preview(preview, &applied));
-        output::print_sanitized(&plans.iter().map(format_plan).chain(strategies).collect::<Vec<_>>().join("\n"));
+        print!("{}", plans.iter().map(format_plan).chain(strategies).collect::<Vec<_>>().join("\n"));
     } else if applied.rollouts.is_empty() {
         print_one_or_all(&previews, arguments.output)?;
     } else {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::truncate_middle;
+use crate::{credentials, truncate_middle};
 
 /// The annotation of a rollout that names the version of its manifests or fields.
 pub const VERSION_ANNOTATION: &str = "org.opencontainers.image.version";
@@ -45,9 +45,10 @@ pub struct RevisionInfo {
 }
 
 impl RevisionInfo {
-    /// Reads the annotations of a rollout. Control characters are removed, and an unusable link is dropped.
+    /// Reads the annotations of a rollout. Control characters and credentials are removed, and an unusable link is dropped.
     pub fn from_annotations(annotations: &BTreeMap<String, String>) -> Self {
-        let read = |key: &str| annotations.get(key).map(|text| text.replace(char::is_control, "")).unwrap_or_default();
+        let clean = |text: &String| credentials::redact(&text.replace(char::is_control, ""));
+        let read = |key: &str| annotations.get(key).map(clean).unwrap_or_default();
         let source = read(SOURCE_ANNOTATION);
         let is_link = source.starts_with("https://") || source.starts_with("http://");
         let version = truncate_middle(&read(VERSION_ANNOTATION), MAX_NAME_CHARS);
@@ -95,5 +96,16 @@ pub fn version_of_workload<'a>(
     match named.or_else(|| images.clone().find(|(container, _)| matches!(container.as_str(), "app" | "main"))) {
         Some((_, image)) => version_of_images([image.as_str()]),
         None => version_of_images(images.map(|(_, image)| image.as_str())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rule_98_link_has_no_credentials() {
+        let annotations = [(SOURCE_ANNOTATION.to_owned(), "https://ci:MARK@example.com/shop.git".to_owned())].into();
+        assert_eq!(RevisionInfo::from_annotations(&annotations).source, "https://example.com/shop.git");
     }
 }

@@ -14,11 +14,7 @@ use crate::server::ErrorResponse;
 
 /// Fails while a preview would miss objects or records.
 pub(super) fn require_synced(caches: &Caches) -> Result<(), ErrorResponse> {
-    if !caches.hub.read().is_complete() || !caches.mirror.is_loaded() || !caches.mirror.read().is_consistent() {
-        let message = "this replica has not synced its hub cache and store mirror yet".to_owned();
-        return Err((StatusCode::SERVICE_UNAVAILABLE, message));
-    }
-    Ok(())
+    caches.check_synced().map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
 
 /// Returns templates and strategies in the form in which the cache holds them.
