@@ -15,7 +15,7 @@ use futures::{StreamExt as _, stream};
 use kube::ResourceExt as _;
 use rollout_client::action::{ActionRequest, format_outcome, outcome, submit_action, wait_for_outcome};
 use rollout_client::spec::Preconditions;
-use rollout_client::{HubClient, pause, with_timeout};
+use rollout_client::{HubClient, pause};
 
 use self::arguments::Selection;
 pub(crate) use self::arguments::{
@@ -276,7 +276,7 @@ fn confirm() -> Result<()> {
 async fn apply(hub: &HubClient, operation: Operation<'_>, plan: &Plan) -> Result<Option<RolloutAction>> {
     // The prompt may have been open for a long time. A rollback is exempt, because it only rejects the listed revision.
     if plan.action.is_some() && !matches!(plan.effect, Effect::RollBackTo(_)) {
-        let current = operation.plan(&operation.fetch(hub, &plan.name).await?, &[])?;
+        let current = operation.plan(&operation.fetch(hub, &plan.name).await?)?;
         ensure!(
             current.has_effect_of(plan),
             "nothing was changed, because the rollout has changed since it was listed"

@@ -131,10 +131,13 @@ async fn print_strategy_users(
         let address = connect_to_controller(connection, options).await?;
         request_preview(&address.url, strategy, applied).await
     };
-    print!("{}", match preview.await {
-        Ok(preview) => format!("{}\n", format_preview(&preview, applied)),
-        Err(error) => format!("Warning: the rollouts that use this strategy are not listed: {error:#}\n\n"),
-    });
+    print!(
+        "{}",
+        match preview.await {
+            Ok(preview) => format!("{}\n", format_preview(&preview, applied)),
+            Err(error) => format!("Warning: the rollouts that use this strategy are not listed: {error:#}\n\n"),
+        }
+    );
 }
 
 /// Prints the differences of one rollout, and returns whether there are any.

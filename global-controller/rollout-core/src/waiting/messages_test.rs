@@ -182,7 +182,7 @@ examples! {
     Cleanup { members: names(), remaining: 200 };
     Cordoned { members: names() };
     ClusterMismatch { members: names(), text: REPORT.into() };
-    Policy { members: names(), block, description: "Holidays".into(), opening: Opening::At(NOW) } for block in blocks();
+    Policy { members: names(), block, description: "Holidays".into(), opening: Opening::At(NOW), hotfix: Some(HotfixPath { is_expedited: true, freezes: ["incident".into()].into(), policies: ["production-change-windows".into()].into() }) } for block in blocks();
     AgentTooOld { members: names(), required_level: 12 };
     Deferred { members: names(), cordoned: names().first.into_iter().take(1).collect(), revision: revision() };
     Observation { members: names() };

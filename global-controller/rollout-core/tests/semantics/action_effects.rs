@@ -132,11 +132,11 @@ fn rule_06_restore_does_what_its_description_says() {
     let mut quarantine = in_second_release();
     quarantine.apply_action(Abort, "v3");
     quarantine.release_image("v2");
-    for (mut sim, tag, expected, tags) in [
-        (in_second_release(), "v2", "rolled back at once", "v2 v2"),
-        (accepted_v3, "v2", "A new run rolls it out step by step", "v2 v3"),
-        (queue, "v2", "It is queued", "v4 v3"),
-        (quarantine, "v3", "until someone retries it", "v2 v2"),
+    for (sim, tag, expected, tags) in [
+        (&mut in_second_release(), "v2", "rolled back at once", "v2 v2"),
+        (&mut accepted_v3, "v2", "A new run rolls it out step by step", "v2 v3"),
+        (&mut queue, "v2", "It is queued", "v4 v3"),
+        (&mut quarantine, "v3", "until someone retries it", "v2 v2"),
     ] {
         let text = describe_restore(&sim.revision_of(tag), &sim.state, &sim.inputs()).unwrap();
         assert!(text.contains(expected), "{text}");

@@ -270,10 +270,10 @@ fn labels_of_a_rollout_get_valid_names_and_replace_none_of_the_alert() {
     let labels = [("severity", "none"), ("stage", "prod"), ("app.kubernetes.io/name", "a"), ("3d", "b"), ("empty", "")];
     let converted = select_labels(&labels).to_prometheus(&[("severity", "critical"), ("stage", "")]);
     let expected = [("_3d", "b"), ("app_kubernetes_io_name", "a"), ("severity", "critical")];
-    assert_eq!(Vec::from_iter(converted.iter().map(|(name, value)| (name.as_str(), value.as_str()))), expected);
+    assert_eq!(converted.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect::<Vec<_>>(), expected);
 
     let keys: Vec<String> = (0..500).map(|number| format!("a.io/{number}")).chain(["team".to_owned()]).collect();
-    let many = select_labels(&Vec::from_iter(keys.iter().map(|key| (key.as_str(), "x")))).to_prometheus(&[]);
+    let many = select_labels(&keys.iter().map(|key| (key.as_str(), "x")).collect::<Vec<_>>()).to_prometheus(&[]);
     assert!(many.len() == 16 && many.contains_key("team"), "{many:?}");
     assert_eq!(namespace_label(&["shop".to_owned(), "a\"b".to_owned()].into()), "shop,...");
 }

@@ -87,13 +87,13 @@ async fn test_rollout(
 ) -> Result<Json<Vec<TestDelivery>>, ErrorResponse> {
     tester.require_hub()?;
     let rollout = tester.caches.hub.read().rollout(&name).cloned();
-    let rollout = rollout.filter(|rollout| visibility.includes_records(&name, &rollout.uid().unwrap_or_default()));
+    let rollout = rollout.filter(|rollout| visibility.includes_uid(&name, &rollout.uid().unwrap_or_default()));
     let rollout = rollout.ok_or_else(|| (StatusCode::NOT_FOUND, format!("rollout \"{name}\" not found")))?;
-    caller.authorize(rollout.scopes()).await?;
+    caller.authorize(&rollout.scopes()).await?;
     let test = TestMessage {
         rollout: name,
         uid: rollout.uid().unwrap_or_default(),
-        namespaces: rollout.scopes().namespaces.clone(),
+        namespaces: rollout.scopes().namespaces,
         labels: rollout.owner_labels(),
         ..caller.build_test()
     };

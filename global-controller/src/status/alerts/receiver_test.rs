@@ -26,6 +26,7 @@ async fn rejected_alert_stays_due_and_is_retried_with_current_token() {
     let (summary, description) = (String::new(), String::new());
     let alert = Alert {
         kind: AlertKind::Held,
+        severity: rollout_core::Severity::Warning,
         labels: [].into(),
         summary,
         description,

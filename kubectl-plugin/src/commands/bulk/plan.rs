@@ -9,8 +9,8 @@ use crds::{
 use kube::ResourceExt as _;
 use rollout_client::action::{ActionRequest, fetch_rollout};
 use rollout_client::revision::{format_revision, spec_revision, version_in_status};
-use rollout_client::{HubClient, pause, run};
 use rollout_client::spec::{Preconditions, is_observed};
+use rollout_client::{HubClient, pause, run};
 
 use crate::commands::action::WaitOptions;
 
@@ -333,8 +333,8 @@ mod tests {
         let spec = listed.action.unwrap();
         assert_eq!((spec.revision, spec.run, spec.stage.as_str(), spec.step), (listed.revision, 2, "prod", 1));
         assert!(plan(Some("qa"), None, &waiting).action.is_none());
-        assert!(plan(None, None, &at("Pause")).action.is_none());
-        assert!(plan(None, Some(1), &at("Pause")).action.is_some());
+        assert!(plan(None, None, &at("Pause", &[])).action.is_none());
+        assert!(plan(None, Some(1), &at("Pause", &[])).action.is_some());
         assert!(plan(None, None, &rollout(|_| json!({"phase": "Succeeded"}))).action.is_none());
     }
 

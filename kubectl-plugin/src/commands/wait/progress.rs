@@ -2,9 +2,9 @@
 
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Revision, WaitKind, WaitingOnStatus};
 use kube::ResourceExt as _;
-use rollout_client::action::is_observed;
 use rollout_client::revision::{format_revision, spec_revision};
 use rollout_client::run::format_step;
+use rollout_client::spec::is_observed;
 
 use super::arguments::WaitLimits;
 use crate::output::sanitize_line;

@@ -7,8 +7,8 @@ use crds::{ClusterScopeRollout, EndedBy, Reason};
 use futures::future::try_join_all;
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
-use rollout_client::action::is_observed;
 use rollout_client::revision::spec_revision;
+use rollout_client::spec::is_observed;
 
 use super::{HOLD_GRACE_PERIOD, last_apply};
 use crate::commands::plan::files::AppliedObjects;

@@ -70,7 +70,7 @@ fn list_users(caches: &Caches, strategy: &str, visibility: &Visibility) -> Vec<A
     for (name, object) in caches.hub.read().rollouts() {
         let references = object.desired().rollout().and_then(|rollout| rollout.references.as_ref());
         if references.is_some_and(|references| references.names().any(|name| *name == key))
-            && visibility.includes_records(name, &object.uid().unwrap_or_default())
+            && visibility.includes_uid(name, &object.uid().unwrap_or_default())
         {
             users.push(Arc::clone(object));
         }
