@@ -330,8 +330,8 @@ fn check_replicas(replicas: &[ReplicaConfig], join: bool, has_etcd: bool, proble
 struct Problems(Vec<ConfigProblem>);
 
 impl Problems {
-    fn add(&mut self, field: &str, message: String) {
-        self.0.push(ConfigProblem { field: field.to_owned(), message: crds::credentials::redact(&message) });
+    fn add(&mut self, field: &str, message: impl AsRef<str>) {
+        self.0.push(ConfigProblem { field: field.to_owned(), message: crds::credentials::redact(message.as_ref()) });
     }
 
     /// Refuses an address with credentials, and returns whether it has none. The configuration is a `ConfigMap` (rule 98).

@@ -40,6 +40,28 @@ fn object(api_version: &str, kind: &str, name: &str, annotations: &str) -> Strin
     )
 }
 
+#[test]
+fn rule_44_dropped_namespace_counts_until_the_success_and_for_a_rollback() {
+    let in_shop = object("v1", "ConfigMap", "a", "");
+    let both = format!("[{in_shop}, {}]", in_shop.replace("shop", "pay"));
+    let spec = Spec::selecting("[{setWeight: 50, pause: 60}]").with(|spec| spec.manifests = Some(both));
+    let mut sim = Simulation::with_fleet(2, spec);
+    sim.run_to_completion();
+    let scopes = |sim: &Simulation| [&sim.status.deployed_scopes, &sim.status.rollback_scopes].map(ToString::to_string);
+    sim.edit(|spec| spec.manifests = Some(format!("[{in_shop}]")));
+    sim.settle();
+    assert_eq!(scopes(&sim), ["namespaces pay, shop", "none"]);
+    sim.run_to_completion();
+    assert_eq!(scopes(&sim), ["namespaces shop", "namespaces pay"]);
+
+    let rollback = sim.submit_action(ActionKind::Rollback);
+    sim.settle();
+    assert!(sim.outcome_of(&rollback).starts_with("Rejected: The action's scopes"), "{}", sim.outcome_of(&rollback));
+    assert_eq!(sim.status.recent_actions.last().unwrap().outcome, crds::ActionOutcome::Rejected);
+    release(&mut sim, Some(format!("[{}]", object("v1", "ConfigMap", "b", ""))));
+    assert_eq!(scopes(&sim), ["namespaces shop", "none"]);
+}
+
 fn helm_release(name: &str, workload: &str) -> String {
     let declared = format!("{}: Deployment/shop/{workload}", crds::WORKLOADS_ANNOTATION);
     object("helm.toolkit.fluxcd.io/v2", "HelmRelease", name, &declared)

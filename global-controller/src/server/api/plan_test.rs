@@ -246,7 +246,7 @@ async fn strategy_preview_has_only_its_users_that_the_caller_may_see() {
         let routes = Router::new().route("/", super::strategy_route(&replica)).layer(Extension(visibility));
         let preview: crds::StrategyPreview =
             serde_json::from_value(TestRequest::post("/", &body).send(&routes).await.json()).unwrap();
-        assert_eq!(Vec::from_iter(preview.rollouts.iter().map(|change| change.name.as_str())), expected);
+        assert_eq!(preview.rollouts.iter().map(|change| change.name.as_str()).collect::<Vec<_>>(), expected);
         assert_eq!((preview.is_changed, preview.is_partial), (true, expected.len() == 1));
         assert!(preview.rollouts[0].before.is_empty() && !preview.rollouts[0].after.is_empty(), "{preview:?}");
     }

@@ -39,7 +39,7 @@ async fn start(has_alertmanager: bool) -> (TestReplica, Requests) {
     let alertmanager = ReceiverConfig { server, timeout: std::time::Duration::from_mins(1) };
     let alertmanagers = Vec::from_iter(has_alertmanager.then_some(alertmanager));
     let alerts = AlertsConfig { alertmanagers, ..AlertsConfig::default() };
-    replica.set_settings(Settings { notifications, alerts, ..Settings::default() });
+    replica.set_settings(Settings { alerts, notifications, ..Settings::default() });
     (replica, requests)
 }
 
@@ -69,7 +69,7 @@ async fn test_of_a_rollout_takes_the_route_of_its_holds_and_spends_only_its_own_
     let routes = port_forward(&replica);
     assert_eq!(request_test(&routes, "rollouts/shop/").await.status, 200);
     let received: std::collections::BTreeMap<_, _> = requests.lock().drain(..).collect();
-    assert_eq!(Vec::from_iter(received.keys()), ["/api/v2/alerts", "/shop"]);
+    assert_eq!(received.keys().collect::<Vec<_>>(), ["/api/v2/alerts", "/shop"]);
     let labels = &received["/api/v2/alerts"][0]["labels"];
     assert_eq!([&labels["alertname"], &labels["namespace"], &labels["team"]], ["RolloutTest", "shop", "shop"]);
 

@@ -84,12 +84,11 @@ async fn resolve_alias(alias: &str, source: &RenderSource) -> Result<String> {
 pub(super) async fn resolve_version(source: &mut RenderSource) -> Result<Metadata> {
     let Some(chart) = &source.chart else { return Ok(Metadata::default()) };
     // `helm show chart` can print the progress of its download, which may even be valid YAML.
-    let bytes = match local_path(source).filter(|path| path.is_dir()) {
-        Some(dir) => std::fs::read(dir.join("Chart.yaml")).ok(),
-        None => {
-            let dir = tempfile::tempdir()?;
-            read_files(&fetch_archive(source, dir.path()).await?)?.remove(Path::new("Chart.yaml"))
-        }
+    let bytes = if let Some(dir) = local_path(source).filter(|path| path.is_dir()) {
+        std::fs::read(dir.join("Chart.yaml")).ok()
+    } else {
+        let dir = tempfile::tempdir()?;
+        read_files(&fetch_archive(source, dir.path()).await?)?.remove(Path::new("Chart.yaml"))
     };
     let bytes = bytes.with_context(|| format!("{} is not a chart: it has no Chart.yaml", redact_urls(chart)))?;
     let metadata = parse_metadata(&bytes).context("failed to parse the chart's Chart.yaml")?;
