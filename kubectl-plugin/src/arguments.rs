@@ -119,7 +119,23 @@ pub(crate) fn parse_label(text: &str) -> Result<(String, String), String> {
 }
 
 pub(crate) fn rollout_names() -> Vec<CompletionCandidate> {
-    list_names("clusterscoperollouts")
+    let names = list_names("clusterscoperollouts");
+    if !names.is_empty() {
+        return names;
+    }
+    // A team cannot list rollouts. Completion is synchronous, and may be called on a runtime.
+    let own = std::thread::spawn(read_own_names).join().ok().flatten();
+    own.into_iter().flatten().map(CompletionCandidate::new).collect()
+}
+
+/// Returns the rollouts that the user's roles name, or nothing if the hub does not respond quickly.
+#[tokio::main(flavor = "current_thread")]
+async fn read_own_names() -> Option<std::collections::BTreeSet<String>> {
+    let read = async {
+        let client = kubeconfig::connect(kubeconfig::load(None, None).ok()?).await.ok()?.build();
+        rollout_client::HubClient::new(client).gettable_rollout_names().await.ok()
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(2), read).await.ok()?
 }
 
 pub(crate) fn member_names() -> Vec<CompletionCandidate> {

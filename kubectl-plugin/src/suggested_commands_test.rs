@@ -174,7 +174,7 @@ fn rule_99_every_command_with_a_value_is_built_by_the_macro() {
 fn every_command_in_a_message_exists() {
     let text = read_sources(&["rs", "js", "html", "yaml", "txt"]);
     for expected in
-        ["clusterrollout accept-hub NAME", "kubectl get roact", "clusterrollout freeze --list`", "explain {{"]
+        ["clusterrollout accept-hub NAME", "clusterrollout freeze --list`", "explain {{"]
     {
         assert!(text.contains(expected), "the sources lack \"{expected}\"");
     }

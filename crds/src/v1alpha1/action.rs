@@ -126,6 +126,18 @@ pub struct RolloutActionSpec {
     pub reason: String,
 }
 
+impl RolloutActionSpec {
+    /// Returns what a pending action waits for, if it is an approval. Others are processed at once.
+    pub fn describe_wait(&self) -> Option<String> {
+        let condition = match (self.stage.as_str(), self.step) {
+            ("", _) => "the step's clusters are healthy and its pause has ended".to_owned(),
+            (stage, 0) => format!("stage {stage} is ready to start"),
+            (stage, step) => format!("the clusters of step {step} in stage {stage} are healthy and its pause has ended"),
+        };
+        (self.action == ActionKind::Approve).then(|| format!("The approval takes effect when {condition}"))
+    }
+}
+
 /// A reference to the rollout that an action applies to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]

@@ -77,14 +77,8 @@ fn rejected_status(message: String) -> RolloutActionStatus {
 /// Returns the pending status of an approval, which may wait a long time. Other actions are handled immediately and get
 /// `None`.
 fn pending_status(action: &RolloutAction) -> Option<RolloutActionStatus> {
-    let condition = match (action.spec.stage.as_str(), action.spec.step) {
-        ("", _) => "the step's clusters are healthy and its pause has ended".to_owned(),
-        (stage, 0) => format!("stage {stage} is ready to start"),
-        (stage, step) => format!("the clusters of step {step} in stage {stage} are healthy and its pause has ended"),
-    };
-    let message = format!("The approval takes effect when {condition}");
-    let is_approval = action.spec.action == ActionKind::Approve;
-    is_approval.then_some(RolloutActionStatus { outcome: ActionOutcome::Pending, message, at: None })
+    let message = action.spec.describe_wait()?;
+    Some(RolloutActionStatus { outcome: ActionOutcome::Pending, message, at: None })
 }
 
 /// Returns the status of an action for an unknown rollout. The rollout and action watches are not synchronized, so the

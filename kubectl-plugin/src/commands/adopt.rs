@@ -219,7 +219,8 @@ async fn select_members(hub: &HubClient, spec: &Value) -> Result<Vec<MemberClust
     let selector: Option<ClusterSelector> = serde_json::from_value(spec["clusterSelector"].clone())?;
     let named: Option<Vec<String>> = serde_json::from_value(spec["targetClusters"].clone())?;
     let named = named.unwrap_or_default();
-    let mut members = with_timeout(Api::<MemberCluster>::all(hub.client()).list(&ListParams::default())).await?.items;
+    let listed = with_timeout(Api::<MemberCluster>::all(hub.client()).list(&ListParams::default())).await;
+    let mut members = listed.context("failed to list the clusters, which requires list on memberclusters")?.items;
     members.retain(|member| {
         let name = member.name_any();
         named.contains(&name) || selector.as_ref().is_some_and(|selector| selector.selects(&name, member.labels()))

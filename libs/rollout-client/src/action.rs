@@ -303,7 +303,7 @@ pub fn format_outcome(action: &RolloutAction, version: &str) -> String {
             let reason = if message.is_empty() { "the controller has not processed it yet" } else { message };
             format!(
                 "{subject}: pending: {reason}. To check its status, run: {}",
-                crds::command!("kubectl get roact {name}", name = action.name_any())
+                crds::command!("kubectl clusterrollout explain {name}", name = spec.rollout.name)
             )
         }
     }

@@ -38,5 +38,8 @@ fn find_status(rollout: &ClusterScopeRollout, action: &RolloutAction) -> Option<
     let is_outdated = rollout.uid().as_ref() != Some(&spec.rollout.uid)
         || (spec.action != ActionKind::AcceptHub && !spec.scopes.covers(&Scopes::from_rollout(rollout)));
     let message = "The rollout was recreated, or has gained a namespace. Check it and repeat the command.".to_owned();
-    is_outdated.then_some(RolloutActionStatus { outcome: ActionOutcome::Rejected, message, at: None })
+    if is_outdated {
+        return Some(RolloutActionStatus { outcome: ActionOutcome::Rejected, message, at: None });
+    }
+    Some(RolloutActionStatus { outcome: ActionOutcome::Pending, message: spec.describe_wait()?, at: None })
 }

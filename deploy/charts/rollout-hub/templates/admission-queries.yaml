@@ -51,14 +51,17 @@ spec:
     expression: >-
       variables.{{ $age }}Analyses.map(analysis, analysis.?metrics.orValue([]).map(metric, has(metric.query), string(metric.query))
       + ['good', 'total', 'duration'].map(field, has(analysis.successRate) && field in analysis.successRate, string(analysis.successRate[field])))
-  # The namespaces of the workloads whose built-in queries a gate runs.
+  # The namespaces of the workloads whose built-in queries a gate runs, and of the alerts that it matches.
+  # An alert that names another rollout can be in any.
   - name: {{ $age }}Measured
     expression: >-
       {{ $object }} == null ? [] : (variables.{{ $age }}Analyses.map(analysis,
-      analysis.?successRate.?workloads.orValue([]).map(workload, '/' + string(workload.namespace) + '/').join(' '))
+      (analysis.?successRate.?workloads.orValue([]).map(workload, workload.namespace) + analysis.?alerts.?namespaces.orValue([])
+      + [analysis.?alerts.?match[?'namespace'].orValue(analysis.?alerts.?match[?'rollout'].orValue(request.name) == request.name ? '' : '*')])
+      .map(name, '/' + string(name) + '/').join(' '))
       + dyn({{ $object }}.spec).?manifests.orValue([]).map(item,
       string(item.?metadata.?annotations[?'rollout.example.com/workloads'].orValue(''))))
-      .join(' ').findAll('/[a-z0-9-]+/').map(match, 'namespaces/' + match.replace('/', ''))
+      .join(' ').findAll('/[a-z0-9*-]+/').map(match, 'namespaces/' + match.replace('/', ''))
   {{- end }}
   # What an administrator has written stays when a team changes something else.
   - name: scopes
@@ -79,6 +82,9 @@ spec:
       variables.newQueries.map(queries, queries.filter(query, !variables.oldQueries.exists(old, query in old)
       && (!query.matches(variables.pattern) || query.matches(r'\binfo\s*\(')))).filter(queries, queries.size() > 0)
   validations:
+  - expression: "!('namespaces/*' in variables.scopes)"
+    reason: Forbidden
+    message: "matching the alerts of all namespaces or of another rollout requires verb deploy on all namespaces; name a namespace instead"
   {{- include "rollout-hub.scopeValidations" (dict "maxScopes" $maxScopes "verb" "'deploy'" "exemption" "") | trim | nindent 2 }}
   - expression: variables.foreignQueries.size() == 0
     reason: Forbidden

@@ -73,6 +73,16 @@ fn rule_46_queries_of_a_team_stay_inside_its_namespaces() {
         assert_rejected(&create(staged).await, "this query may read others");
         let workloads = json!({"successRate": {"workloads": [{"kind": "Deployment", "namespace": "pay", "name": "a"}]}});
         assert_rejected(&create(rollout(&workloads)).await, "on namespaces pay");
+        for (alerts, is_allowed) in [
+            (json!({"match": {"severity": "critical", "rollout": "queried"}, "namespaces": ["shop"]}), true),
+            (json!({"match": {"namespace": "shop", "rollout": "cart"}}), true),
+            (json!({"match": {"namespace": "pay"}}), false),
+            (json!({"match": {"rollout": "billing"}}), false),
+            (json!({"match": {"severity": "critical"}, "namespaces": ["*"]}), false),
+        ] {
+            let output = create(rollout(&json!({"alerts": alerts}))).await;
+            assert_eq!((output.success, output.stderr.contains("requires verb")), (is_allowed, !is_allowed), "{output:?}");
+        }
         for (namespace, is_allowed) in [("shop", true), ("pay", false)] {
             let annotations = json!({crds::WORKLOADS_ANNOTATION: format!("Deployment/shop/a\nDeployment/{namespace}/b")});
             let mut declared = rollout(&Value::Null);
