@@ -56,16 +56,15 @@ const BUILT_IN_RESOURCES: [&str; 14] = [
 /// What a placeholder is replaced with. It is valid as a name and as a number.
 const VALUE: &str = "1";
 
-/// Returns the text of all sources, without comments and tests.
-fn read_sources(extensions: &[&str]) -> String {
+/// Returns the text of the files that `is_read` selects, without comments and unit tests.
+fn read_sources(is_read: fn(&str) -> bool) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut paths = Vec::from(DIRECTORIES.map(|directory| root.join(directory)));
     let mut text = String::new();
     while let Some(path) = paths.pop() {
-        let extension = path.extension().unwrap_or_default().to_str().unwrap();
         if path.is_dir() {
             paths.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
-        } else if extensions.contains(&extension) && !path.ends_with(file!()) {
+        } else if is_read(path.strip_prefix(&root).unwrap().to_str().unwrap()) && !path.ends_with(file!()) {
             let source = std::fs::read_to_string(path).unwrap();
             let lines = source.lines().map(str::trim_start).take_while(|line| *line != "mod tests {");
             text.extend(lines.filter(|line| !line.starts_with(['/', '#'])).flat_map(|line| [line, "\n"]));
@@ -156,7 +155,7 @@ fn find_unquoted_commands(text: &str) -> BTreeSet<String> {
             || verb.starts_with(['-', '{'])
             || ["app", "install", "reconcile", "upgrade"].contains(&verb);
         let before_literal = text[..start].rsplit_once('"').map_or("", |(before, _)| before.trim_end());
-        if is_command && command.contains('{') && !before_literal.ends_with("command!(") {
+        if is_command && command.contains('}') && !before_literal.ends_with("command!(") {
             unquoted.insert(command.to_owned());
         }
     }
@@ -167,15 +166,16 @@ fn find_unquoted_commands(text: &str) -> BTreeSet<String> {
 fn rule_99_every_command_with_a_value_is_built_by_the_macro() {
     let sample = r#"format!("run: kubectl get csro {a}") crds::command!("kubectl get csro {b}", b)"#;
     assert_eq!(Vec::from_iter(find_unquoted_commands(sample)), ["kubectl get csro {a}"]);
-    assert_eq!(find_unquoted_commands(&read_sources(&["rs"])), BTreeSet::new());
+    let is_product = |path: &str| {
+        path.rsplit('.').next() == Some("rs") && !["e2e/", "_test.rs", "/tests/"].iter().any(|part| path.contains(part))
+    };
+    assert_eq!(find_unquoted_commands(&read_sources(is_product)), BTreeSet::new());
 }
 
 #[test]
 fn every_command_in_a_message_exists() {
-    let text = read_sources(&["rs", "js", "html", "yaml", "txt"]);
-    for expected in
-        ["clusterrollout accept-hub NAME", "clusterrollout freeze --list`", "explain {{"]
-    {
+    let text = read_sources(|path| ["rs", "js", "html", "yaml", "txt"].contains(&path.rsplit('.').next().unwrap()));
+    for expected in ["clusterrollout accept-hub NAME", "clusterrollout freeze --list`", "explain {{"] {
         assert!(text.contains(expected), "the sources lack \"{expected}\"");
     }
     assert_eq!(find_invalid_plugin_commands(&text), BTreeSet::new());

@@ -1,11 +1,14 @@
 //! Keeps the confidential values of a chart out of the rollout and out of messages (rule 98).
 
+use std::sync::LazyLock;
+
 use anyhow::{Error, Result, anyhow, ensure};
 use crds::Manifest;
 use crds::credentials::{self, REDACTED};
 use k8s_openapi::ByteString;
+use regex::Regex;
 use serde::Deserialize as _;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::arguments::RenderSource;
 use super::{tool_flags, values};
@@ -14,8 +17,14 @@ use super::{tool_flags, values};
 const MIN_WORD_BYTES: usize = 4;
 /// The longest escape of one byte, such as `\u0026`.
 const MAX_ESCAPE_BYTES: usize = 6;
-/// The starts of a value that only refers to a variable, a template or a file.
-const REFERENCE_PREFIXES: [&str; 4] = ["${", "$(", "$__", "{{"];
+/// A reference to a variable or a file, as Kubernetes, a shell, the OpenTelemetry Collector and Grafana write it, or a template.
+const REFERENCE: &str = r"\$\([-.A-Za-z0-9_]+\)|\$\{(env:|file:)?[./A-Za-z0-9_]+\}|\$__[a-z]+\{[^}]*\}|\{\{[^}]*\}\}";
+/// Stands for a reference.
+const REFERENCE_MARK: &str = "\0";
+/// The ends of the names of fields that refer to a Secret, or to the source of an `ExternalSecret`.
+const SECRET_REFERENCES: [&str; 4] = ["existingsecret", "remoteref", "secretname", "secretref"];
+/// What a Secret may have a key for, as in `passwordSecretKey`.
+const SECRET_ENTRIES: [&str; 5] = ["apikey", "password", "token", "user", "username"];
 /// The names of values that hold the secret itself. Other names that end with `secret` refer to a Secret.
 const OWN_SECRETS: [&str; 6] = ["apisecret", "appsecret", "clientsecret", "cookiesecret", "jwtsecret", "signingsecret"];
 const PUBLIC_HINT: &str = "For a placeholder or another value that is not confidential, add --public-values PATH";
@@ -24,21 +33,50 @@ const PUBLIC_HINT: &str = "For a placeholder or another value that is not confid
 struct Leaf<'a> {
     /// The path, such as `users[0].password`.
     path: String,
-    /// The last key of the path, or the name of the environment variable that has this value.
+    /// The last key of the path, or the name of the environment variable that has this value. Empty for a reference.
     name: &'a str,
     value: &'a Value,
 }
 
 impl Leaf<'_> {
-    /// Returns true if the name is that of a credential, or if the value has a URL with one.
-    fn is_credential(&self) -> bool {
-        let text = to_text(self.value);
-        let has_reference = REFERENCE_PREFIXES.iter().any(|prefix| text.contains(prefix));
-        if has_reference || self.value.is_null() || ["", "true", "false"].contains(&text.as_str()) {
-            return false;
+    /// Returns the literal parts of the value that are confidential, because of its name or as the credentials of a URL.
+    fn list_credentials(&self) -> Vec<String> {
+        let text = mark_references(&to_text(self.value));
+        if self.value.is_null() || ["true", "false"].contains(&text.as_str()) {
+            return Vec::new();
         }
-        is_credential_name(self.name) || credentials::redact(&text) != text
+        if is_credential_name(self.name) {
+            let parts = text.split(REFERENCE_MARK).map(str::trim);
+            let is_literal = |part: &&str| !["", ":", "Basic", "Bearer"].contains(part);
+            return parts.filter(is_literal).map(str::to_owned).collect();
+        }
+        let urls = text.split_whitespace().filter(|word| has_literal_credentials(word));
+        let parts = urls.flat_map(|url| url.split(REFERENCE_MARK));
+        parts.filter(|part| part.contains(['@', '='])).map(str::to_owned).collect()
     }
+}
+
+/// Replaces each reference with [`REFERENCE_MARK`].
+fn mark_references(text: &str) -> String {
+    static PATTERN: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(REFERENCE).ok());
+    PATTERN.as_ref().map_or_else(|| text.to_owned(), |pattern| pattern.replace_all(text, REFERENCE_MARK).into_owned())
+}
+
+/// Returns true if a word has a URL with credentials, other than a password or a parameter that is only a reference.
+fn has_literal_credentials(word: &str) -> bool {
+    let parts = word.split("://").map(|part| match part.split_once('@') {
+        Some((user, host)) if user.rsplit(':').next() == Some(REFERENCE_MARK) => host,
+        _ => part,
+    });
+    let url = Vec::from_iter(parts).join("://").replace(REFERENCE_MARK, "");
+    credentials::redact(&url) != url
+}
+
+/// Returns true if the fields name a Secret, so that their `secretKey` is the name of one of its keys.
+fn refers_to_secret(fields: &Map<String, Value>) -> bool {
+    let is_reference = |name: String| SECRET_REFERENCES.iter().any(|suffix| name.ends_with(suffix));
+    let mut set_fields = fields.iter().filter(|(_, field)| field.is_object() || field.as_str() > Some(""));
+    !fields.contains_key("accessKey") && set_fields.any(|(key, _)| is_reference(credentials::normalize_name(key)))
 }
 
 /// Unlike in a URL, a bare `key` or `auth` in a chart is usually that of a toleration or a mode.
@@ -46,6 +84,10 @@ fn is_credential_name(name: &str) -> bool {
     let name = credentials::normalize_name(name);
     if name.ends_with("secret") {
         return !name.contains("existing") && OWN_SECRETS.iter().any(|suffix| name.ends_with(suffix));
+    }
+    let entry = name.strip_suffix("secretkey").unwrap_or_default();
+    if SECRET_ENTRIES.iter().any(|suffix| entry.ends_with(suffix)) {
+        return false;
     }
     let is_reference = name.contains("existing") || ["key", "auth"].contains(&name.as_str());
     credentials::is_secret_name(&name) && !is_reference
@@ -57,7 +99,7 @@ pub(super) fn check_helm_release(values: &Value, preview: &[Manifest], public: &
     for leaf in list_leaves(values, "", "").iter().filter(|leaf| !public.contains(&leaf.path)) {
         if let Some(secret) = preview.iter().find(|manifest| is_in_secret(leaf.value, manifest)) {
             found.push(format!("{} ends up in {}", leaf.path, secret.object()));
-        } else if leaf.is_credential() {
+        } else if !leaf.list_credentials().is_empty() {
             found.push(format!("{} looks like a credential", leaf.path));
         }
     }
@@ -76,9 +118,16 @@ pub(super) fn check_helm_release(values: &Value, preview: &[Manifest], public: &
 /// Fails if the chart has written a credential from the user's values into one of its objects.
 pub(super) fn check_objects(values: &Value, manifests: &[Manifest], public: &[String]) -> Result<()> {
     let mut found = Vec::new();
-    for leaf in list_leaves(values, "", "").iter().filter(|leaf| leaf.is_credential() && !public.contains(&leaf.path)) {
+    for leaf in list_leaves(values, "", "").iter().filter(|leaf| !public.contains(&leaf.path)) {
+        // A chart may expand the references in a value, so the literal parts are searched one by one.
+        let mut parts: Vec<Value> = leaf.list_credentials().into_iter().map(Value::from).collect();
+        if parts.is_empty() {
+            continue;
+        }
+        parts.push(leaf.value.clone());
         let has_value = |manifest: &&Manifest| {
-            list_leaves(&manifest.0, "", "").iter().any(|field| is_in_field(leaf.value, field.value))
+            let fields = list_leaves(&manifest.0, "", "");
+            fields.iter().any(|field| parts.iter().any(|part| is_in_field(part, field.value)))
         };
         if let Some(manifest) = manifests.iter().find(has_value) {
             found.push(format!("{} ends up in {}", leaf.path, manifest.object()));
@@ -100,8 +149,7 @@ pub(super) async fn redact_error(error: Error, source: &RenderSource) -> Error {
     // The values may be what Helm has failed to parse.
     let merged = values::merge(source).await.unwrap_or_default();
     let leaves = list_leaves(&merged, "", "");
-    let mut secrets: Vec<_> =
-        leaves.iter().filter(|leaf| leaf.is_credential()).map(|leaf| to_text(leaf.value)).collect();
+    let mut secrets: Vec<_> = leaves.iter().flat_map(Leaf::list_credentials).collect();
     secrets.extend(tool_flags::list_secrets(&source.set, &source.args, is_credential_name));
     secrets.retain(|secret| secret.len() >= MIN_WORD_BYTES);
     secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
@@ -114,8 +162,12 @@ fn list_leaves<'a>(value: &'a Value, path: &str, name: &'a str) -> Vec<Leaf<'a>>
         Value::Object(fields) => {
             let dot = if path.is_empty() { "" } else { "." };
             for (key, field) in fields {
-                let variable = value["name"].as_str().filter(|_| key == "value");
-                leaves.extend(list_leaves(field, &format!("{path}{dot}{key}"), variable.unwrap_or(key)));
+                let name = match key.as_str() {
+                    "value" => value["name"].as_str().unwrap_or("value"),
+                    "secretKey" if refers_to_secret(fields) => "",
+                    other => other,
+                };
+                leaves.extend(list_leaves(field, &format!("{path}{dot}{key}"), name));
             }
         }
         Value::Array(items) => {
@@ -205,6 +257,14 @@ mod tests {
             "env: [{name: GITHUB_TOKEN, value: a}]",
             "database: postgres://app:a@db",
             "config: 'webhook: https://example.com?token=a'",
+            "url: 'postgres://app:hunter2@$(DB_HOST)/app'",
+            "url: 'postgres://$(USER):hunter2@db'",
+            r#"config: "name: {{ .Release.Name }}\nhook: https://${HOST}/a?token=a""#,
+            "password: 'a${b}c'",
+            "password: '${PASSWORD:-hunter2}'",
+            "{accessKey: '${ID}', secretKey: a, existingSecret: b}",
+            "{secretKey: a, existingSecret: ''}",
+            "jwtSecretKey: a",
         ] {
             assert!(is_refused(text), "{text}");
         }
@@ -212,6 +272,25 @@ mod tests {
             "{existingSecret: a, tlsSecret: a, existingSecretKey: a, passwordKey: a, tolerations: [{key: a}], token: '',
               usePassword: true, password: null, apiKey: '${KEY}', url: 'db://app:$(PASSWORD)@db', b: 'db://app@db'}"
         ));
+        for text in [
+            "extraObjects: [{spec: {data: [{secretKey: password, remoteRef: {key: shop/db}}]}}]",
+            "{passwordSecretKey: password, secretName: db, secretKey: password}",
+            "{authorization: 'Bearer $(TOKEN)', token: '{{ .Values.a }}', password: '$__file{/etc/a}'}",
+            "{a: 'https://$(TOKEN)@b?token=${env:TOKEN}', b: 'https://{{ .user }}:{{ .password }}@c'}",
+        ] {
+            assert!(!is_refused(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn rule_98_credential_is_found_after_the_chart_has_expanded_its_value() {
+        let values = json!({"url": "postgres://app:hunter2@{{ .Release.Name }}-db/app"});
+        let check = |url: &str| {
+            let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"url": url}});
+            check_objects(&values, &[Manifest(config_map)], &[])
+        };
+        assert!(check("postgres://app:hunter2@web-db/app").is_err());
+        check("postgres://web-db/app").unwrap();
     }
 
     #[test]
