@@ -25,6 +25,8 @@ pub const CSRF_HEADER: &str = "x-rollout-page";
 /// The RBAC verbs that dashboard actions require in the rollout's [`Scopes`]: the namespaces and cluster-scoped kinds
 /// that it changes.
 const VERBS: [&str; 6] = ["deploy", "approve", "abort", "expedite", "retry", "resume"];
+/// Listed with the verbs if the user may also roll back a finished run, which can restore objects in further scopes.
+pub const ROLLBACK_PERMISSION: &str = "rollback";
 /// The verbs of the actions on a selection of rollouts.
 const BULK_VERBS: [&str; 2] = ["deploy", "abort"];
 /// How long to wait for an action's outcome before reporting it as pending.
@@ -91,16 +93,23 @@ struct ActionBody {
     uninstall: bool,
     #[serde(default)]
     reason: String,
+    /// Whether to respond without waiting for the outcome. A user has few concurrent requests, so while the controller is
+    /// slow, the actions on a selection would otherwise keep each other from reaching the hub.
+    #[serde(default)]
+    no_wait: bool,
     /// The [`FullPayload`] to restore, for an undo. It is parsed only after its size is checked.
     #[serde(default)]
     payload: Option<Box<RawValue>>,
 }
 
 #[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 struct ActionResponse {
     /// `Applied` or `Pending`. A rejection is an error response.
     outcome: ActionOutcome,
     message: String,
+    /// The UID of the `RolloutAction`, by which the rollout's page lists its outcome. `None` for a change to the spec.
+    action_uid: Option<String>,
 }
 
 /// Returns the routes. They read the user from the request extensions.
@@ -146,12 +155,19 @@ async fn get_permissions(
 ) -> Result<Json<Vec<&'static str>>, ErrorResponse> {
     let Some(Extension(hub)) = user_client else { return Ok(Json(Vec::new())) };
     let bad_gateway = |error: anyhow::Error| (StatusCode::BAD_GATEWAY, format!("{error:#}"));
-    let scopes = Scopes::from_rollout(&hub.rollout_for_action(&name).await.map_err(bad_gateway)?);
+    let rollout = hub.rollout_for_action(&name).await.map_err(bad_gateway)?;
+    let scopes = Scopes::from_rollout(&rollout);
     let mut verbs = Vec::new();
     for verb in VERBS {
         if hub.can_in_scopes(verb, &scopes).await.map_err(bad_gateway)? {
             verbs.push(verb);
         }
+    }
+    let further = rollout.status.map(|status| status.rollback_scopes).unwrap_or_default();
+    if verbs.contains(&"abort")
+        && (further.is_empty() || hub.can_in_scopes("abort", &further).await.map_err(bad_gateway)?)
+    {
+        verbs.push(ROLLBACK_PERMISSION);
     }
     // Pause, resume and undo patch the rollout itself, so `deploy` also requires the `patch` verb on it.
     if !hub.can("patch", Some(&name)).await.map_err(bad_gateway)? {
@@ -187,10 +203,10 @@ async fn perform_action(hub: &HubClient, body: &ActionBody) -> Result<ActionResp
     let required_revision = || revision.context("the request names no revision. Reload the page").map(Some);
     let request = match body.button {
         Button::Pause => {
-            return Ok(await_spec(hub, name, pause::set_paused(hub, name, true, preconditions).await?).await);
+            return Ok(await_spec(hub, body, pause::set_paused(hub, name, true, preconditions).await?).await);
         }
-        Button::Continue => return Ok(await_spec(hub, name, pause::resume(hub, name, preconditions).await?).await),
-        Button::Undo => return Ok(await_spec(hub, name, restore_payload(hub, body).await?).await),
+        Button::Continue => return Ok(await_spec(hub, body, pause::resume(hub, name, preconditions).await?).await),
+        Button::Undo => return Ok(await_spec(hub, body, restore_payload(hub, body).await?).await),
         Button::Approve => {
             let stage = body.stage.as_deref().unwrap_or_default();
             ActionRequest::Approve { stage: Some(stage), step: Some(body.step), revision }
@@ -212,14 +228,15 @@ async fn submit_and_wait(hub: &HubClient, request: ActionRequest<'_>, body: &Act
     spec.effect.clone_from(&body.effect);
     let version = version_in_status(&rollout.status.unwrap_or_default(), &spec.revision).to_owned();
     let created = action::submit_action(hub, spec, &body.reason).await?;
+    let timeout = if body.no_wait { Duration::ZERO } else { OUTCOME_TIMEOUT };
     // The action exists and may still be applied, so a failure to read it is no failure of the action.
-    let latest = action::wait_for_outcome(hub, created.clone(), OUTCOME_TIMEOUT).await.unwrap_or(created);
+    let latest = action::wait_for_outcome(hub, created.clone(), timeout).await.unwrap_or(created);
     let outcome = action::outcome(&latest).0;
     let message = action::format_outcome(&latest, &version);
     if outcome == ActionOutcome::Rejected {
         bail!(message);
     }
-    Ok(ActionResponse { outcome, message })
+    Ok(ActionResponse { outcome, message, action_uid: latest.metadata.uid })
 }
 
 async fn restore_payload(hub: &HubClient, body: &ActionBody) -> Result<String> {
@@ -233,10 +250,58 @@ async fn restore_payload(hub: &HubClient, body: &ActionBody) -> Result<String> {
 }
 
 /// Returns the outcome of a change to the spec, which is pending until the controller has seen it.
-async fn await_spec(hub: &HubClient, name: &str, message: String) -> ActionResponse {
-    if spec::fetch_observed(hub, name).await.is_ok_and(|rollout| spec::is_observed(&rollout)) {
-        return ActionResponse { outcome: ActionOutcome::Applied, message };
+async fn await_spec(hub: &HubClient, body: &ActionBody, message: String) -> ActionResponse {
+    let name = &body.rollout;
+    if !body.no_wait && spec::fetch_observed(hub, name).await.is_ok_and(|rollout| spec::is_observed(&rollout)) {
+        return ActionResponse { outcome: ActionOutcome::Applied, message, action_uid: None };
     }
     let message = format!("the spec of rollout {name} is changed, but the controller has not processed it yet");
-    ActionResponse { outcome: ActionOutcome::Pending, message }
+    ActionResponse { outcome: ActionOutcome::Pending, message, action_uid: None }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Returns a hub without a controller, on which the user has every verb in the namespace `shop`.
+    fn hub(status: &Value) -> HubClient {
+        let workload = json!({"kind": "Deployment", "namespace": "shop", "name": "a", "images": {"app": "v2"}});
+        let rollout = json!({"metadata": {"name": "r", "uid": "u", "generation": 2}, "spec": {"workload": workload}, "status": status});
+        let review_access = async |Json(mut review): Json<Value>| {
+            let is_allowed = review["spec"]["resourceAttributes"]["name"] != "pay";
+            review["status"] = json!({"allowed": is_allowed});
+            Json(review)
+        };
+        let user = json!({"metadata": {}, "status": {"userInfo": {"username": "ada"}}});
+        let create_action = async |Json(mut action): Json<Value>| {
+            action["metadata"] = json!({"name": "r-abort-x", "uid": "x"});
+            Json(action)
+        };
+        let routes: Router = Router::new()
+            .route("/apis/rollout.example.com/v1alpha1/clusterscoperollouts/r", get(async move || Json(rollout)))
+            .route("/apis/rollout.example.com/v1alpha1/rolloutactions", post(create_action))
+            .route("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", post(review_access))
+            .route("/apis/authentication.k8s.io/v1/selfsubjectreviews", post(async move || Json(user)));
+        HubClient::new(kube::Client::new(routes, "default"))
+    }
+
+    #[tokio::test]
+    async fn rule_44_rollback_of_a_finished_run_needs_the_scopes_that_it_restores() {
+        for (namespaces, is_allowed) in [(json!([]), true), (json!(["pay"]), false)] {
+            let hub = hub(&json!({"rollbackScopes": {"namespaces": namespaces}}));
+            let Json(verbs) = get_permissions(Some(Extension(hub)), Path("r".to_owned())).await.unwrap();
+            assert!(verbs.contains(&"abort"));
+            assert_eq!(verbs.contains(&ROLLBACK_PERMISSION), is_allowed);
+        }
+    }
+
+    #[tokio::test]
+    async fn action_on_a_selection_is_answered_with_its_uid_before_its_outcome() {
+        let body = json!({"rollout": "r", "button": "Abort", "run": 1, "step": 1, "reason": "r", "noWait": true});
+        let body: ActionBody = serde_json::from_str(&body.to_string()).unwrap();
+        let response = Box::pin(perform_action(&hub(&json!({"run": 1, "revision": "7a"})), &body)).await.unwrap();
+        assert_eq!((response.outcome, response.action_uid.as_deref()), (ActionOutcome::Pending, Some("x")));
+    }
 }

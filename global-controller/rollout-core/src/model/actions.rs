@@ -92,7 +92,7 @@ impl ActionLog {
     }
 
     /// Returns the last actions for the status, oldest first.
-    pub(crate) fn list_recent(&self) -> Vec<ActionRecord> {
+    pub fn list_recent(&self) -> Vec<ActionRecord> {
         let recent = self.0.iter().skip(self.0.len().saturating_sub(ActionRecord::MAX_IN_STATUS)).cloned();
         let to_record = |HandledAction { uid, outcome, message, rejection, at: _ }| ActionRecord {
             uid,

@@ -18,8 +18,8 @@ const REASONS = {
 let user = null;
 // The verbs for actions on a selection that the user has in any namespace.
 let bulkVerbs = [];
-// The user's verbs on the rollout with this `uid`, or the `error` of the last attempt to load them.
-let permissions = { uid: null, verbs: [], error: "" };
+// The user's verbs on the rollout, or the `error` of the last attempt to load them. `key` identifies its state.
+let permissions = { key: null, verbs: [], error: "" };
 // The page of the rollout, and the run that it shows.
 let current = { page: null, view: null };
 // An action without an outcome, and the page on which it was confirmed. Any later page lists it if it is still pending.
@@ -32,7 +32,7 @@ export async function loadSession() {
   const session = response?.ok ? await response.json() : {};
   user = session.user;
   bulkVerbs = session.verbs ?? [];
-  permissions = { uid: null, verbs: [], error: "" };
+  permissions = { key: null, verbs: [], error: "" };
   byId("session").hidden = !user;
   setText(byId("user"), user ?? "");
   // There is no login cookie when the dashboard is opened through the kubectl plugin.
@@ -65,8 +65,14 @@ export const canInBulk = (verb) => bulkVerbs.includes(verb);
 
 export const fetchVerbs = (name) => fetchJson(`rollouts/${encodeURIComponent(name)}/permissions`);
 
-async function loadPermissions({ uid, name }) {
-  const loading = { uid, verbs: [], error: "" };
+// The namespaces of a rollout, and those that its rollback restores, can change with each run.
+const permissionsKey = ({ uid, run, acceptedRevision }) => [uid, run, acceptedRevision].join();
+
+async function loadPermissions(rollout) {
+  const { uid, name } = rollout;
+  // The buttons stay while the verbs on the same rollout are loaded again.
+  const verbs = permissions.key?.startsWith(uid) ? permissions.verbs : [];
+  const loading = { key: permissionsKey(rollout), verbs, error: "" };
   permissions = loading;
   do {
     try {
@@ -78,17 +84,17 @@ async function loadPermissions({ uid, name }) {
     }
   } while (permissions === loading && !byId("rollout").hidden);
   // The user has left the page, so the next visit starts over.
-  loading.uid = null;
+  loading.key = null;
 }
 
 /**
  * Returns the buttons that the user may press now. They have no listeners, because `patch` would drop them.
- * @param {{rollout: {uid: string, name: string}}} page
+ * @param {{rollout: {uid: string, name: string, run: number, acceptedRevision: string | null}}} page
  * @param {RunView} view
  */
 export function actionButtons(page, view) {
   current = { page, view };
-  if (user && permissions.uid !== page.rollout.uid) loadPermissions(page.rollout);
+  if (user && permissions.key !== permissionsKey(page.rollout)) loadPermissions(page.rollout);
   const isAllowed = ({ button, verb }) => (button === "Review" ? !can("approve") : can(verb));
   return view.actions.filter(isAllowed).map((offer) => {
     const node = element("button", "", offer.label);
@@ -103,7 +109,7 @@ export function actionNotes(page) {
     page.pendingActions.length === 0 && unanswered.page === page ? [unanswered.text] : page.pendingActions;
   const notes = pending.map((text) => `Not applied yet: ${text}`);
   if (permissions.error)
-    notes.push(`Unable to load your permissions, so actions are hidden. Retrying: ${permissions.error}`);
+    notes.push(`Unable to load your permissions, so actions may be missing. Retrying: ${permissions.error}`);
   return notes.map((text) => element("p", "banner", text));
 }
 

@@ -58,6 +58,7 @@ interface Offer {
 /** The result of a request for an action. */
 interface Outcome {
   outcome: "Applied" | "Pending" | "Failed";
+  actionUid?: string | null;
   message: string;
 }
 

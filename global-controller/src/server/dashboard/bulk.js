@@ -14,6 +14,12 @@ const ACTIONS = {
   },
 };
 
+// The requests in flight. With more, the timeout of a request would run while it waits in the browser's queue.
+const CONCURRENCY = 4;
+// How long to wait for all outcomes, and the delay between reads.
+const OUTCOME_TIMEOUT_MILLIS = 10_000;
+const POLL_MILLIS = 500;
+
 const selected = new Set();
 let listed = [];
 let scope = null;
@@ -46,43 +52,72 @@ export function drawSelection(names = listed, newScope = scope) {
   );
 }
 
+async function mapInTurns(items, task) {
+  const results = [];
+  const queue = items.entries();
+  const work = async () => {
+    for (const [index, item] of queue) results[index] = await task(item);
+  };
+  await Promise.all(Array.from({ length: CONCURRENCY }, work));
+  return results;
+}
+
+const fetchPage = (name) => fetchJson(`rollouts/${encodeURIComponent(name)}?limit=1`);
+const delay = (millis) => new Promise((resolve) => setTimeout(resolve, millis));
+
 // Returns the effect on one rollout, with its request unless the rollout is skipped.
 async function plan(name, button) {
   try {
-    const { bulkActions } = await fetchJson(`rollouts/${encodeURIComponent(name)}?limit=1`);
-    const { text, request } = bulkActions[button];
-    const { verb } = ACTIONS[button];
+    const { text, verb, request } = (await fetchPage(name)).bulkActions[button];
     // If the permissions are unknown, the hub decides.
     const verbs = request ? await fetchVerbs(name).catch(() => [verb]) : [verb];
-    return verbs.includes(verb) ? { name, text, request } : { name, text: `skipped, requires the verb ${verb}` };
+    return verbs.includes(verb) ? { name, text, request } : { name, text: "skipped, you lack the permission" };
   } catch (error) {
     return { name, text: `skipped, ${error.message}` };
   }
 }
 
+// Updates a pending result from the rollout's page. It stays pending if the page cannot be read.
+async function readOutcome(result) {
+  const { request, actionUid } = result;
+  const { outcomes } = await fetchPage(request.rollout).catch(() => ({}));
+  const action = outcomes?.actions.find(({ uid }) => uid === actionUid);
+  if (action?.outcome === "Rejected") Object.assign(result, { outcome: "Failed", message: action.message });
+  else if (actionUid ? action : outcomes?.generation > request.preconditions.generation) result.outcome = "Applied";
+}
+
+// All results share one deadline.
+async function awaitOutcomes(results) {
+  let isLate = false;
+  const timeout = delay(OUTCOME_TIMEOUT_MILLIS).then(() => (isLate = true));
+  const listPending = () => results.filter(({ outcome }) => outcome === "Pending");
+  while (!isLate && listPending().length > 0) {
+    await delay(POLL_MILLIS);
+    await Promise.race([timeout, mapInTurns(listPending(), (result) => isLate || readOutcome(result))]);
+  }
+}
+
 /**
- * Sends the requests, and leaves only those that failed in the set, so that confirming again repeats no other.
- * @param {Set<{rollout: string}>} unsent
- * @param {string[]} pending Collects the rollouts whose request has no outcome yet.
+ * Sends every request before it waits for any outcome, so that all reach the hub even without a controller.
+ * @param {{request: {rollout: string}, outcome: string, message?: string}[]} results Only the failed ones are sent again.
  * @param {string} reason
  * @returns {Promise<Outcome>}
  */
-async function sendAll(unsent, pending, reason) {
-  const errors = [];
-  const send = async (request) => {
-    const { outcome, message } = await postAction(request, reason);
-    if (outcome === "Failed") return errors.push(`${request.rollout}: ${message}`);
-    if (outcome === "Pending") pending.push(request.rollout);
-    unsent.delete(request);
-    selected.delete(request.rollout);
-  };
-  await Promise.all([...unsent].map(send));
-  const names = pending.toSorted().join(", ");
+async function sendAll(results, reason) {
+  const having = (...outcomes) => results.filter(({ outcome }) => outcomes.includes(outcome));
+  const send = async (result) => Object.assign(result, await postAction({ ...result.request, noWait: true }, reason));
+  await mapInTurns(having("Unsent", "Failed"), send);
+  await awaitOutcomes(results);
+  for (const { request } of having("Applied", "Pending")) selected.delete(request.rollout);
+  const errors = having("Failed").map(({ request, message }) => `${request.rollout}: ${message}`);
+  const names = having("Pending")
+    .map(({ request }) => request.rollout)
+    .join(", ");
   if (errors.length === 0)
     return { outcome: names ? "Pending" : "Applied", message: `${names}. Any others were applied.` };
   const lines = [
     `${errors.length} failed:`,
-    ...errors.sort(),
+    ...errors,
     names && `Not applied yet: ${names}`,
     "Any others were applied.",
   ];
@@ -90,17 +125,16 @@ async function sendAll(unsent, pending, reason) {
 }
 
 async function confirmAll(button, label) {
-  const plans = await Promise.all([...selected].sort().map((name) => plan(name, button)));
+  const plans = await mapInTurns([...selected].sort(), (name) => plan(name, button));
   // The user may have opened another dialog while the rollouts were loading.
   if (byId("action-dialog").open || byId("selection").hidden) return;
-  const unsent = new Set(plans.map(({ request }) => request).filter(Boolean));
-  const pending = [];
+  const results = plans.filter(({ request }) => request).map(({ request }) => ({ request, outcome: "Unsent" }));
   openDialog({
-    title: `${label}: ${unsent.size} of ${plans.length} selected`,
+    title: `${label}: ${results.length} of ${plans.length} selected`,
     text: `${plans.map(({ name, text }) => `${name}: ${text}`).join("\n")}\n\n${ACTIONS[button].note}`,
     label,
     reason: ACTIONS[button].reason,
-    submit: unsent.size > 0 ? (reason) => sendAll(unsent, pending, reason) : null,
+    submit: results.length > 0 ? (reason) => sendAll(results, reason) : null,
   });
 }
 

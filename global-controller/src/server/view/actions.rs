@@ -3,6 +3,7 @@
 //! The status says which actions are available, and the core says what each one does.
 
 use crds::{ActionKind, Reason, Revision, RunStatus, WaitingOnStatus};
+use rollout_client::dashboard_api::ROLLBACK_PERMISSION;
 use rollout_core::{ActionEffect, RunNumber, describe_action, describe_restore};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -34,7 +35,7 @@ pub(super) enum Button {
 #[derive(Debug, Serialize)]
 pub(super) struct Offer {
     button: Button,
-    /// The RBAC verb that the user needs.
+    /// The entry that the user's permissions on the rollout must have.
     verb: Option<&'static str>,
     label: String,
     title: String,
@@ -119,7 +120,7 @@ impl<'a> Offers<'a> {
         let pause =
             pause.ok_or_else(|| if self.rollout.paused { "already paused" } else { "no run in progress" }.to_owned());
         let to_row = |plan: Result<(String, Offer), String>| match plan {
-            Ok((text, offer)) => json!({"text": text, "request": offer.request}),
+            Ok((text, offer)) => json!({"text": text, "verb": offer.verb, "request": offer.request}),
             Err(reason) => json!({"text": format!("skipped, {reason}")}),
         };
         json!({"Pause": to_row(pause), "Rollback": to_row(self.plan_bulk_rollback())})
@@ -162,14 +163,24 @@ impl<'a> Offers<'a> {
         offer
     }
 
-    /// Describes the actions that the hub has stored, and that the controller has not applied or rejected yet.
+    /// Describes the actions and the change to the spec that the hub has stored, and the controller has not processed yet.
     pub fn list_pending(self) -> Vec<String> {
         let Some(Snapshot { state, inputs, .. }) = self.snapshot else { return Vec::new() };
         let pending = inputs.actions.iter().filter(|action| state.header.handled.get(&action.uid).is_none());
         let lines = pending.take(MAX_PENDING).map(|action| &action.spec).map(|spec| {
             format!("{} of revision {}, requested by {}", spec.action.as_str(), self.name_of(&spec.revision), spec.user)
         });
-        lines.collect()
+        let is_unseen = state.header.seen.as_ref().is_some_and(|seen| seen.generation < inputs.desired.generation());
+        lines.chain(is_unseen.then(|| "The last change to the spec".to_owned())).collect()
+    }
+
+    /// Returns what the controller has processed, so that a page can follow the requests that it did not wait for.
+    pub fn list_outcomes(self) -> Value {
+        let header = self.snapshot.map(|snapshot| &snapshot.state.header);
+        json!({
+            "generation": header.and_then(|header| header.seen.as_ref()).map(|seen| seen.generation),
+            "actions": header.map(|header| header.handled.list_recent()).unwrap_or_default(),
+        })
     }
 
     fn offer_pause(self) -> Option<Offer> {
@@ -240,6 +251,10 @@ impl<'a> Offers<'a> {
         let is_first =
             |accepted: &crds::RollbackStatus| accepted.revision == *revision && accepted.previous_revision.is_none();
         offer.request["uninstall"] = json!(self.rollout.rollback.as_ref().is_some_and(is_first));
+        let is_in_progress = self.rollout.runs.iter().any(|run| run.status.revision == *revision);
+        if !is_in_progress || self.rollout.accepted_revision.as_ref() == Some(revision) {
+            offer.verb = Some(ROLLBACK_PERMISSION);
+        }
         Some(self.label_with_version(offer, "Roll back from", revision))
     }
 

@@ -146,6 +146,7 @@ fn rollout(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) 
     let offers = Offers { rollout: &view, snapshot: snapshot.as_ref() };
     body["bulkActions"] = offers.list_bulk();
     body["pendingActions"] = json!(offers.list_pending());
+    body["outcomes"] = offers.list_outcomes();
     body["restore"] =
         json!(query.restore.as_ref().map(|revision| offers.offer_restore(&crds::Revision(revision.as_str().into()))));
     let policies = view.policies.iter().map(|one| json!(Text(format!("Policy {}: {}", one.name, one.requirements))));

@@ -256,6 +256,20 @@ fn rule_44_unreadable_rollout_offers_the_resume_that_rebuilds_it() {
 }
 
 #[test]
+fn rule_44_change_to_the_spec_is_pending_until_a_decision_has_seen_it() {
+    let mut hub = TestHub::new();
+    hub.apply("checkout", &spec("checkout", "m000"));
+    hub.index.apply_changes();
+    let view = hub.index.rollout("checkout").unwrap();
+    let mut snapshot = hub.index.snapshot("checkout").unwrap();
+    for (generation, pending) in [(0, 1), (1, 0)] {
+        let spec = snapshot.inputs.hub.spec.clone().unwrap();
+        snapshot.state.header.seen = Some(rollout_core::SeenSpec { generation, spec, accepted: 0 });
+        assert_eq!(actions::Offers { rollout: &view, snapshot: Some(&snapshot) }.list_pending().len(), pending);
+    }
+}
+
+#[test]
 fn success_names_what_the_gate_skipped() {
     let run = latest_run(&view_with_status(&json!({"phase": "Succeeded", "run": 1, "unmeasured": ["alerts"]})));
     assert_eq!(run["advice"]["sentence"], json!(["Not measured: alerts."]));
