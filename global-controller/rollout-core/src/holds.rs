@@ -246,12 +246,7 @@ pub(crate) fn check_removal(run: &Run, now: Timestamp) -> Result<(), WaitingOn> 
     }
 }
 
-/// Checks for evidence that stops a run in progress without rejecting it.
-pub(crate) fn check_gate_hold(view: RunView<'_>) -> Result<(), WaitingOn> {
-    check_hold(GateReport::of_view(view).hold())
-}
-
-/// Checks that the gate of a run in progress has neither failed nor found such evidence, whatever else the run waits for.
+/// Checks that the gate of a run in progress has neither failed nor found a reason to hold, whatever else the run waits for.
 pub(crate) fn check_gate(view: RunView<'_>) -> Result<(), WaitingOn> {
     let gate = GateReport::of_view(view);
     match gate.failure() {
@@ -307,6 +302,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     match pause {
         Some(pause) if !pause.passes() => {
             let blocked = WaitingOn::for_policies(run, &gate.blocked_jobs(), &state.members, inputs);
+            let blocked = blocked.map(|waiting| waiting.with_queued_hotfix(run, state, inputs));
             return Err(blocked.unwrap_or_else(|| WaitingOn::Gate {
                 verdict: pause.verdict,
                 text: describe_pause(pause),

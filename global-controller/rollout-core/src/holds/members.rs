@@ -292,7 +292,8 @@ pub(crate) fn check_policies(view: RunView<'_>, category: Category) -> Result<()
     } else {
         view.members(category).take(limit).collect()
     };
-    WaitingOn::for_policies(run, names, &state.members, inputs).map_or(Ok(()), Err)
+    let waiting = WaitingOn::for_policies(run, names, &state.members, inputs);
+    waiting.map_or(Ok(()), |waiting| Err(waiting.with_queued_hotfix(run, state, inputs)))
 }
 
 /// Checks that a step has a healthy member, and that `maxUnreachable` covers those that it leaves behind (rule 24).

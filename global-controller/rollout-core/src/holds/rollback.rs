@@ -74,13 +74,7 @@ pub(crate) fn incomplete_rollback(view: RolloutView<'_>) -> Option<WaitingOn> {
         return None;
     }
     let failed = state.runs.iter().rfind(|run| run.phase == RunPhase::Failed);
-    // A member whose failure `maxFailures` tolerates rolls back while its run continues. Its revision is not rejected,
-    // so it does not count as an incomplete rollback.
-    let found: ShortList<_> = view
-        .rollbacks(&RollbackCategory::REMAINING)
-        .chain(view.rollbacks(&RollbackCategory::IN_PROGRESS))
-        .filter(|(_, name)| failed.is_some() || rejected_revision(name, state, inputs).is_some())
-        .collect();
+    let found: ShortList<_> = unrestored_members(view).collect();
     let (category, name) = found.first.first()?;
     let first = found.first.iter().map(|(category, name)| describe_remaining(view, *category, name)).collect();
     let members = ShortList { first, total: found.total };
@@ -93,6 +87,17 @@ pub(crate) fn incomplete_rollback(view: RolloutView<'_>) -> Option<WaitingOn> {
     let revision = PayloadDescription::format_revision(revision, state);
     let run = state.runs.iter().rfind(|run| run.is_rolled_back());
     Some(WaitingOn::RollbackIncomplete { members, revision, cause: run.map(Run::describe_failure).unwrap_or_default() })
+}
+
+/// Returns the members that still have a rejected revision, starting with those that are not on their way back.
+pub(crate) fn unrestored_members(view: RolloutView<'_>) -> impl Iterator<Item = (RollbackCategory, &MemberName)> {
+    let RolloutView { state, inputs, .. } = view;
+    let has_failed_run = state.runs.iter().any(|run| run.phase == RunPhase::Failed);
+    // A member whose failure `maxFailures` tolerates rolls back while its run continues. Its revision is not rejected,
+    // so it does not count as an incomplete rollback.
+    view.rollbacks(&RollbackCategory::REMAINING)
+        .chain(view.rollbacks(&RollbackCategory::IN_PROGRESS))
+        .filter(move |(_, name)| has_failed_run || rejected_revision(name, state, inputs).is_some())
 }
 
 /// Returns a member with what keeps it from rolling back.

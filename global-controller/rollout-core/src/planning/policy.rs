@@ -36,7 +36,7 @@ pub enum Opening {
 /// What it takes to get a run past closed windows and freezes (rule 59).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HotfixPath {
-    /// Whether the run is expedited already.
+    /// Whether the run, or the revision that is queued behind it, is expedited already.
     pub is_expedited: bool,
     /// The freezes that do not allow expedited runs.
     pub freezes: BTreeSet<String>,

@@ -14,9 +14,9 @@ use crds::{Reason, Verdict};
 use super::reason::{catch_up_hold, degraded_after_success, earlier_reasons, select_reason};
 use super::wait::{format_wait, may_hurt_users};
 use crate::common::{MemberName, RolloutName, TimeDelta, Timestamp, format};
-use crate::holds::check_gate_hold;
 use crate::holds::members::unreachable_reason;
-use crate::holds::rollback::incomplete_rollback;
+use crate::holds::rollback::{incomplete_rollback, unrestored_members};
+use crate::holds::{check_gate, may_observe};
 use crate::model::{
     AlertKey, AlertKind, CatchUp, Inputs, RaisedAlert, RolloutState, Run, RunPhase, Severity, namespace_label,
     targets_of,
@@ -105,19 +105,35 @@ impl AlertKey {
         let mut key = Self::of(kind, run, view.inputs);
         key.reason = (kind == AlertKind::Held).then(|| waiting.reason());
         let Some(run) = run else { return key };
-        key.is_harmful = may_hurt_users(view, waiting, run);
+        key.is_harmful = may_hurt_users(waiting, run);
         // Any other hold may quote the spec, which can have other namespaces than the run.
         if kind == AlertKind::Held && !key.is_harmful {
             key.namespace = namespace_label(&(&list_namespaces(run) | &view.inputs.hub.scopes.namespaces));
         }
-        if run.is_progressing() { key } else { key.in_stage_of(view.of(run), &waiting.affected_members()) }
+        if run.is_progressing() {
+            return key;
+        }
+        if kind == AlertKind::RollbackIncomplete {
+            let members: Vec<&MemberName> = unrestored_members(view).map(|(_, name)| name).collect();
+            return key.in_stage_of(view.of(run), &members);
+        }
+        let members = waiting.affected_members();
+        if members.first.len() == members.len() {
+            return key.in_stage_of(view.of(run), &members.first);
+        }
+        // Any of the members that the wait does not name may be in production.
+        key.in_stage(run, run.stages.iter().rposition(|stage| stage.members > 0))
     }
 
     /// Moves the alert to the last stage of these members, if any. A run that has reached prod can have drift in staging.
     fn in_stage_of(self, view: RunView<'_>, members: &[&MemberName]) -> Self {
         let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
         let stages = members.iter().map(|name| inputs.stage_of(run, name, state.members.get(*name)));
-        let Some(index) = stages.max() else { return self };
+        self.in_stage(run, stages.max())
+    }
+
+    fn in_stage(self, run: &Run, index: Option<usize>) -> Self {
+        let Some(index) = index else { return self };
         Self { stage: Some(run.stage_at(index).name.clone()).filter(|name| !name.is_empty()), ..self }
     }
 }
@@ -228,16 +244,6 @@ pub(crate) fn firing_alerts<'a>(
             let key = AlertKey::of_wait(AlertKind::MembersUnreachable, view, Some(run), &unreachable);
             add(key, AlertCause::wait(unreachable, Some(run)));
         }
-        // A manual pause or an unhealthy member must not hide that users are hurt.
-        if matches!(
-            waiting,
-            Some(WaitingOn::Paused { .. } | WaitingOn::MemberUnhealthy { .. } | WaitingOn::MemberDisrupted { .. })
-        ) && run.is_progressing()
-            && let Err(hold) = check_gate_hold(view.of(run))
-            && let Some(key) = hold_alert(view, Some(run), &hold)
-        {
-            add(key, AlertCause::wait(hold, Some(run)));
-        }
         // Fire for as long as the step awaits approval, not only while the latest measurements pass, because measurements
         // fluctuate.
         if run.phase == RunPhase::AwaitingApproval && !state.header.paused {
@@ -248,6 +254,9 @@ pub(crate) fn firing_alerts<'a>(
             };
             add(key, AlertCause::wait(WaitingOn::approval(run, members, view.state), Some(run)));
         }
+    }
+    for (key, cause) in state.active_runs().flat_map(|run| harm_alerts(view, run)) {
+        add(key, cause);
     }
     if let Some(hold) = catch_up {
         let key = AlertKey::of_wait(AlertKind::Held, view, state.accepted_run(), hold);
@@ -282,6 +291,24 @@ pub(crate) fn firing_alerts<'a>(
     firing
 }
 
+/// Returns the alerts that say that a run in progress may hurt users. No other waiting reason may hide or end them.
+fn harm_alerts<'a>(view: RolloutView<'a>, run: &'a Run) -> Vec<(AlertKey, AlertCause<'a>)> {
+    let mut found = Vec::new();
+    if let Err(hold) = check_gate(view.of(run))
+        && let Some(key) = hold_alert(view, Some(run), &hold)
+    {
+        found.push((key, AlertCause::wait(hold, Some(run))));
+    }
+    // With an invalid spec or a restored hub, the run's other holds are not evaluated, so nothing shows that they have ended.
+    for raised in view.state.header.alerts.0.iter().filter(|raised| raised.until.is_none() && raised.key.is_harmful) {
+        let is_about_run = raised.key.run.as_ref().is_some_and(|(number, _)| *number == run.number);
+        if is_about_run && may_observe(view.of(run)).is_err() {
+            found.push((raised.key.clone(), AlertCause::Text(raised.text.clone().unwrap_or_default())));
+        }
+    }
+    found
+}
+
 /// Returns the alert for members that have failed in their catch-up, unless the hold for too many of them already alerts (rule 35).
 fn failed_catch_up_alert(view: RunView<'_>) -> Option<(AlertKey, String)> {
     let failed: Vec<_> = view.catching_up(CatchUp::Failed).collect();
@@ -305,10 +332,8 @@ fn hold_alert(view: RolloutView<'_>, run: Option<&Run>, waiting: &WaitingOn) -> 
         | WaitingOn::DegradedAfterSuccess { .. } => return None,
         // The `RolledBack` alert already covers the quarantine of the latest run.
         WaitingOn::NeedsRetry { .. } if run.is_some_and(Run::is_rolled_back) => return None,
-        // A freeze is an intended wait, but not for a hotfix, which may also be queued behind the frozen run.
-        WaitingOn::Policy { block: PolicyBlock::Closed(_), hotfix: Some(hotfix), .. }
-            if hotfix.is_expedited || view.state.header.expedited.is_some() =>
-        {
+        // A freeze is an intended wait, but not for a hotfix.
+        WaitingOn::Policy { block: PolicyBlock::Closed(_), hotfix: Some(hotfix), .. } if hotfix.is_expedited => {
             AlertKind::Held
         }
         reason if reason.is_hold() => AlertKind::Held,

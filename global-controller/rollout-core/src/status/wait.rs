@@ -33,13 +33,10 @@ pub(crate) fn format_wait(view: RolloutView<'_>, waiting: &WaitingOn, run: Optio
     waiting.join_steps(describe_wait(view, waiting, run, &actions), rollout)
 }
 
-/// Returns whether `run` may be hurting users during a wait. Unlike the text that says so, this reads no member's record.
-pub(super) fn may_hurt_users(view: RolloutView<'_>, waiting: &WaitingOn, run: &Run) -> bool {
-    if !run.has_assigned() && !run.is_accepted() {
-        return false;
-    }
-    let hidden_hold = find_hidden_hold(view, waiting, run);
-    waiting.impact_in_run(hidden_hold.as_ref(), true).is_some_and(UserImpact::may_be_harmful)
+/// Returns whether a wait shows that `run` may be hurting users. Unlike the text that says so, this reads no member's record.
+pub(super) fn may_hurt_users(waiting: &WaitingOn, run: &Run) -> bool {
+    let is_exposed = run.has_assigned() || run.is_accepted();
+    is_exposed && waiting.impact_in_run(None, is_exposed).is_some_and(UserImpact::may_be_harmful)
 }
 
 /// Returns the hold of the gate, if `waiting` takes precedence over it and does not say that users may be hurt.
@@ -49,6 +46,7 @@ fn find_hidden_hold(view: RolloutView<'_>, waiting: &WaitingOn, run: &Run) -> Op
         None => matches!(
             waiting,
             WaitingOn::Paused { .. }
+                | WaitingOn::Invalid { .. }
                 | WaitingOn::MemberUnhealthy { .. }
                 | WaitingOn::MemberDisrupted { .. }
                 | WaitingOn::MemberUnreachable { .. }

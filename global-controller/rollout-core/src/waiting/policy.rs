@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::WaitingOn;
 use crate::common::{MemberMap, MemberName, ShortList, format};
-use crate::model::{Inputs, MemberRecord, Run};
+use crate::model::{Inputs, MemberRecord, RolloutState, Run};
 use crate::planning::policy::{HotfixPath, Opening, PolicyBlock, policy_block};
 
 impl WaitingOn {
@@ -39,6 +39,18 @@ impl WaitingOn {
         let opening = rank.map_or(Opening::Never, |(_, opening)| opening);
         let blocked: Vec<&MemberName> = waits.iter().map(|(name, _)| *name).collect();
         Some(Self::Policy { members, block, description, opening, hotfix: HotfixPath::of(run, &blocked, inputs) })
+    }
+
+    /// Makes a wait for policies describe the way of a hotfix that is queued behind `run`, if there is one. It skips the queue
+    /// only if the policies of all planned members allow that (rule 59).
+    pub(crate) fn with_queued_hotfix(mut self, run: &Run, state: &RolloutState, inputs: &Inputs) -> Self {
+        if let Self::Policy { hotfix: Some(hotfix), .. } = &mut self
+            && state.header.expedited.is_some()
+            && let Some(path) = HotfixPath::of(run, &Vec::from_iter(state.plan.iter()), inputs)
+        {
+            *hotfix = HotfixPath { is_expedited: true, ..path };
+        }
+        self
     }
 }
 

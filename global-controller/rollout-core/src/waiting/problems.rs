@@ -69,33 +69,28 @@ impl WaitingOn {
         listed.map(|detail| format::truncate_middle(detail, format::MAX_MESSAGE_CHARS)).collect()
     }
 
-    /// Returns the members that a hold is about. Returns none unless it names all of them.
-    pub(crate) fn affected_members(&self) -> Vec<&MemberName> {
+    /// Returns the members that a hold after the end of a run is about.
+    pub(crate) fn affected_members(&self) -> ShortList<&MemberName> {
         match self {
-            Self::RollbackIncomplete { members, .. }
-            | Self::ProgressDeadlineExceeded { members, .. }
+            Self::ProgressDeadlineExceeded { members, .. }
             | Self::WorkloadMissing { members, .. }
             | Self::Rejected { members }
             | Self::ManagedByGitOps { members }
             | Self::ManualUndo { members }
             | Self::Drifted { members, .. }
             | Self::MemberFailed { members, .. }
-            | Self::UpdateBlocked { members }
-                if members.first.len() == members.len() =>
-            {
-                members.first.iter().map(|member| &member.name).collect()
+            | Self::UpdateBlocked { members } => {
+                ShortList { first: members.first.iter().map(|member| &member.name).collect(), total: members.total }
             }
             Self::CatchUpHeld { members, .. }
             | Self::CatchUpAnalysis { members, .. }
             | Self::Delayed { members, .. }
             | Self::ClusterMismatch { members, .. }
             | Self::Policy { members, .. }
-            | Self::AgentTooOld { members, .. }
-                if members.first.len() == members.len() =>
-            {
-                members.first.iter().collect()
+            | Self::AgentTooOld { members, .. } => {
+                ShortList { first: members.first.iter().collect(), total: members.total }
             }
-            _ => Vec::new(),
+            _ => ShortList::default(),
         }
     }
 

@@ -313,7 +313,7 @@ impl Steps<'_> {
 
     fn for_hotfix(mut self, HotfixPath { is_expedited, freezes, policies }: &HotfixPath) -> Self {
         self = self.advise(if *is_expedited {
-            "The run is expedited, but passes only if every policy on these clusters allows that"
+            "The fix is expedited, but passes only if every policy on these clusters allows that"
         } else {
             "Only an urgent fix should pass a freeze. It must be expedited, and every policy on these clusters must allow that"
         });
@@ -323,10 +323,10 @@ impl Steps<'_> {
         }
         if !freezes.is_empty() {
             let names: Vec<&str> = freezes.iter().map(String::as_str).collect();
-            let names = format::fit_list(&names).join(" ");
+            let names = format::fit_list(&names);
             self = self.command(
                 "To let expedited runs pass while all others stay frozen",
-                &format!("kubectl clusterrollout unfreeze {names} --expedited-only"),
+                &crds::command!("kubectl clusterrollout unfreeze {names} --expedited-only", ..names),
             );
         }
         if *is_expedited {

@@ -277,3 +277,18 @@ fn labels_of_a_rollout_get_valid_names_and_replace_none_of_the_alert() {
     assert!(many.len() == 16 && many.contains_key("team"), "{many:?}");
     assert_eq!(namespace_label(&["shop".to_owned(), "a\"b".to_owned()].into()), "shop,...");
 }
+
+#[test]
+fn hold_on_more_clusters_than_it_names_is_never_labeled_with_an_earlier_stage() {
+    let staging = crate::simulation::stages::numbered("staging", 50);
+    let mut sim = staged(&format!("{staging} prod1"), &[("staging", ""), ("prod", ""), ("dr", "optional: true")]);
+    sim.is_thorough = false;
+    sim.run_to_completion();
+    for member in staging.split(' ').chain(["prod1"]) {
+        sim.send_report(member, crds::ReportOutcome::WorkloadMissing);
+    }
+    for _ in 0..10 {
+        sim.decide();
+    }
+    assert_eq!(sim.alert(AlertKind::Held).labels["stage"], "prod");
+}

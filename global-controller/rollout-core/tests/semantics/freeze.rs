@@ -267,3 +267,16 @@ fn rule_77_hotfix_that_meets_a_freeze_alerts_and_is_told_every_obstacle() {
     assert_runs(&sim, &["v2", "v2"]);
     assert_eq!(sim.firing_alerts(), [""; 0]);
 }
+
+#[test]
+fn rule_77_queued_hotfix_is_told_the_way_past_the_window_of_the_run_ahead() {
+    let mut sim = assigned(|spec| spec.on_new_revision = Some("Queue"));
+    sim.reconcile_agent("m01");
+    sim.set_policies([closed("nights", &[(0, DAY)])]);
+    sim.settle();
+    sim.release_image("v3");
+    assert_eq!(sim.firing_alerts(), [""; 0]);
+    sim.apply_action(ActionKind::Expedite, "v3");
+    assert_eq!(sim.firing_alerts(), ["RolloutHeld run=1 reason=WindowClosed"]);
+    assert!(sim.message().contains("allowExpedite: true in RolloutPolicy nights"), "{}", sim.message());
+}

@@ -248,3 +248,17 @@ fn firing_alert_keeps_its_text_until_it_is_resolved() {
     let alert = sim.alert(AlertKind::RollingBack);
     assert!(alert.description.starts_with(&alert.summary), "{alert:?}");
 }
+
+#[test]
+fn invalid_spec_does_not_end_the_critical_alert_of_a_run() {
+    let mut sim = rollout(STEPS, thin);
+    serve_until_hold(&mut sim, hang);
+    sim.notifications.clear();
+    sim.edit(|spec| spec.steps = "[{setWeight: 101}]".to_owned());
+    sim.serve(60, hang);
+    assert_eq!(sim.reason(), "Invalid");
+    let alerts = sim.alerts();
+    let critical = alerts.iter().filter(|alert| alert.until.is_none() && alert.labels["severity"] == "critical");
+    assert_eq!(Vec::from_iter(critical.map(|alert| alert.labels["reason"].as_str())), ["TrafficDropped"]);
+    assert!(sim.notifications.iter().all(|sent| sent.reason == "Invalid"), "{:?}", sim.notifications);
+}
