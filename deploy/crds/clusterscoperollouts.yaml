@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+877e34bd
+    rollout.example.com/release: 0.1.0+1eb4386b
   name: clusterscoperollouts.rollout.example.com
 spec:
   group: rollout.example.com
@@ -2782,6 +2782,32 @@ spec:
                     format: int32
                     type: integer
                 type: object
+              deployedScopes:
+                description: |-
+                  The scopes of the manifests that clusters have or are getting. Once the manifests are emptied, those of the last objects.
+                  Changing the rollout and acting on it require permission in them, in addition to the scopes of the spec.
+                properties:
+                  kinds:
+                    description: |-
+                      The kinds of the rollout's cluster-scoped objects, in lowercase and qualified with their API group, for example
+                      storageclass.storage.k8s.io. No duplicates. At most 100.
+                    items:
+                      maxLength: 317
+                      minLength: 1
+                      type: string
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-type: set
+                  namespaces:
+                    description: The namespaces of the rollout's objects, without duplicates. At most 100.
+                    items:
+                      maxLength: 317
+                      minLength: 1
+                      type: string
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-type: set
+                type: object
               expeditedBy:
                 description: The user who expedited the current run, followed by the reason.
                 maxLength: 1024
@@ -2974,33 +3000,49 @@ spec:
                 maxLength: 64
                 nullable: true
                 type: string
-              retiredScopes:
-                description: |-
-                  The scopes of the objects that the rollout had before its manifests were emptied. Changing the rollout and acting on it
-                  still require permission in them.
-                nullable: true
-                properties:
-                  kinds:
-                    description: |-
-                      The kinds of the rollout's cluster-scoped objects, in lowercase and qualified with their API group, for example
-                      storageclass.storage.k8s.io. No duplicates. At most 100.
-                    items:
-                      maxLength: 317
-                      minLength: 1
+              recentActions:
+                description: The outcomes of the last 16 actions, oldest first, for users who cannot read RolloutActions.
+                items:
+                  description: An action that the controller has processed.
+                  properties:
+                    message:
+                      description: The message of the action's status. A later action can clear it.
+                      maxLength: 1024
                       type: string
-                    maxItems: 100
-                    type: array
-                    x-kubernetes-list-type: set
-                  namespaces:
-                    description: The namespaces of the rollout's objects, without duplicates. At most 100.
-                    items:
-                      maxLength: 317
-                      minLength: 1
+                    outcome:
+                      description: 'The outcome of the action: Applied or Rejected.'
+                      enum:
+                      - Pending
+                      - Applied
+                      - Rejected
                       type: string
-                    maxItems: 100
-                    type: array
-                    x-kubernetes-list-type: set
-                type: object
+                    rejection:
+                      description: What the action has rejected. Set only for an Abort or Rollback that was applied.
+                      nullable: true
+                      properties:
+                        reasonHash:
+                          description: A hash of the action's reason, by which a repeated command is recognized.
+                          maxLength: 32
+                          type: string
+                        revision:
+                          description: The rejected revision.
+                          maxLength: 64
+                          type: string
+                      required:
+                      - reasonHash
+                      - revision
+                      type: object
+                    uid:
+                      description: The metadata.uid of the RolloutAction.
+                      maxLength: 64
+                      type: string
+                  required:
+                  - outcome
+                  - uid
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-type: atomic
               revision:
                 description: The revision (payload hash) of the current run.
                 maxLength: 64
@@ -3073,6 +3115,30 @@ spec:
                     type: string
                 required:
                 - revision
+                type: object
+              rollbackScopes:
+                description: The further scopes that a rollback of a finished run would restore objects in. That action requires permission in them.
+                properties:
+                  kinds:
+                    description: |-
+                      The kinds of the rollout's cluster-scoped objects, in lowercase and qualified with their API group, for example
+                      storageclass.storage.k8s.io. No duplicates. At most 100.
+                    items:
+                      maxLength: 317
+                      minLength: 1
+                      type: string
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-type: set
+                  namespaces:
+                    description: The namespaces of the rollout's objects, without duplicates. At most 100.
+                    items:
+                      maxLength: 317
+                      minLength: 1
+                      type: string
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-list-type: set
                 type: object
               rolledBackImages:
                 description: |-
@@ -3433,7 +3499,7 @@ spec:
         - fieldPath: .spec.workload
           message: workload cannot be set on a rollout that had manifests; create another rollout
           reason: FieldValueInvalid
-          rule: '!has(self.spec.workload) || !has(oldSelf.status) || !has(oldSelf.status.retiredScopes)'
+          rule: '!has(self.spec.workload) || !has(oldSelf.status) || !has(oldSelf.status.deployedScopes)'
     served: true
     storage: true
     subresources:

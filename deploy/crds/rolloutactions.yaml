@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+467c6355
+    rollout.example.com/release: 0.1.0+4db5da74
   name: rolloutactions.rollout.example.com
 spec:
   group: rollout.example.com
@@ -91,6 +91,12 @@ spec:
                 - Resume
                 - AcceptHub
                 type: string
+              effect:
+                description: |-
+                  The ID of the effect that the dashboard described to the user. If set, the action is rejected if it would have
+                  another effect, for example because the run is now on a different hold. At most 128 characters.
+                maxLength: 128
+                type: string
               reason:
                 description: |-
                   A free-form reason for the action. Required for every action except Approve. At most 1024 characters. Defaults
@@ -136,8 +142,8 @@ spec:
               scopes:
                 default: {}
                 description: |-
-                  The namespaces and cluster-scoped kinds that the rollout changes. An action whose scopes differ from the
-                  rollout's is rejected, except for AcceptHub.
+                  The namespaces and cluster-scoped kinds of the rollout's spec and of its status.deployedScopes. The Rollback of a
+                  finished run also lists status.rollbackScopes. An action that lacks one is rejected, except for AcceptHub.
                 properties:
                   kinds:
                     description: |-

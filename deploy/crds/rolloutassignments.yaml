@@ -3,7 +3,7 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations:
-    rollout.example.com/release: 0.1.0+8e07b6d8
+    rollout.example.com/release: 0.1.0+bc140912
   name: rolloutassignments.rollout.example.com
 spec:
   group: rollout.example.com
@@ -1348,6 +1348,13 @@ spec:
                 description: What the agent remembers about each workload. It is not sent to the hub.
                 nullable: true
                 properties:
+                  activeConsumers:
+                    description: A hash of each consumer of a Flux source that was not suspended before the update. At most 512.
+                    items:
+                      maxLength: 32
+                      type: string
+                    maxItems: 512
+                    type: array
                   baselines:
                     description: The state of the workloads before the update. At most 32, of which those with faults come first.
                     items:

@@ -951,6 +951,159 @@ metadata:
     app.kubernetes.io/name: global-controller
     app.kubernetes.io/part-of: rollout
     app.kubernetes.io/version: 0.1.0
+  name: global-controller-queries
+spec:
+  failurePolicy: Fail
+  matchConditions:
+  - expression: (request.operation == 'CREATE' || object.metadata.generation != oldObject.metadata.generation) && !authorizer.group('rollout.example.com').resource('namespaces').name('*').check('deploy').allowed()
+    name: team-changes-spec
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - rollout.example.com
+      apiVersions:
+      - '*'
+      operations:
+      - CREATE
+      - UPDATE
+      resources:
+      - clusterscoperollouts
+      scope: '*'
+  validations:
+  - expression: '!(''namespaces/*'' in variables.scopes)'
+    message: matching the alerts of all namespaces or of another rollout requires verb deploy on all namespaces; name a namespace instead
+    reason: Forbidden
+  - expression: variables.remaining0.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining0[0].split('/')[0]).name(variables.remaining0[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining0[0] != ''namespaces/*'' ? variables.remaining0[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining1.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining1[0].split('/')[0]).name(variables.remaining1[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining1[0] != ''namespaces/*'' ? variables.remaining1[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining2.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining2[0].split('/')[0]).name(variables.remaining2[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining2[0] != ''namespaces/*'' ? variables.remaining2[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining3.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining3[0].split('/')[0]).name(variables.remaining3[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining3[0] != ''namespaces/*'' ? variables.remaining3[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining4.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining4[0].split('/')[0]).name(variables.remaining4[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining4[0] != ''namespaces/*'' ? variables.remaining4[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining5.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining5[0].split('/')[0]).name(variables.remaining5[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining5[0] != ''namespaces/*'' ? variables.remaining5[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining6.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining6[0].split('/')[0]).name(variables.remaining6[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining6[0] != ''namespaces/*'' ? variables.remaining6[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining7.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining7[0].split('/')[0]).name(variables.remaining7[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining7[0] != ''namespaces/*'' ? variables.remaining7[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining8.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining8[0].split('/')[0]).name(variables.remaining8[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining8[0] != ''namespaces/*'' ? variables.remaining8[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining9.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining9[0].split('/')[0]).name(variables.remaining9[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining9[0] != ''namespaces/*'' ? variables.remaining9[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining10.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining10[0].split('/')[0]).name(variables.remaining10[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining10[0] != ''namespaces/*'' ? variables.remaining10[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining11.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining11[0].split('/')[0]).name(variables.remaining11[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining11[0] != ''namespaces/*'' ? variables.remaining11[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining12.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining12[0].split('/')[0]).name(variables.remaining12[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining12[0] != ''namespaces/*'' ? variables.remaining12[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining13.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining13[0].split('/')[0]).name(variables.remaining13[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining13[0] != ''namespaces/*'' ? variables.remaining13[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining14.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining14[0].split('/')[0]).name(variables.remaining14[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining14[0] != ''namespaces/*'' ? variables.remaining14[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining15.size() == 0 || variables.allowedInAllScopes || authorizer.group('rollout.example.com') .resource(variables.remaining15[0].split('/')[0]).name(variables.remaining15[0].split('/')[1]) .check('deploy').allowed()
+    messageExpression: 'variables.denial + (variables.remaining15[0] != ''namespaces/*'' ? variables.remaining15[0].replace(''/'', '' '') : ''all namespaces; to assign a rollout without a payload to one namespace, set the annotation rollout.example.com/namespace'')'
+    reason: Forbidden
+  - expression: variables.remaining16.size() == 0 || variables.allowedInAllScopes
+    messageExpression: variables.denial + 'all namespaces and kinds, because the rollout has more than 16 scopes'
+    reason: Forbidden
+  - expression: variables.foreignQueries.size() == 0
+    messageExpression: '''user "'' + request.userInfo.username + ''" may query only the namespaces of rollout "'' + request.name + ''", but this query may read others: '' + variables.foreignQueries[0][0].findAll(r''\S+'').join('' '') + ''; add namespace="{{namespace}}" to every selector and remove comments, or ask an administrator for a RolloutAnalysisTemplate'''
+    reason: Forbidden
+  variables:
+  - expression: 'oldObject == null || !has(oldObject.status) || !has(oldObject.status.deployedScopes) ? [] : (has(oldObject.status.deployedScopes.namespaces) ? oldObject.status.deployedScopes.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.status.deployedScopes.kinds) ? oldObject.status.deployedScopes.kinds : []).map(item, ''kinds/'' + item)'
+    name: deployedScopes
+  - expression: '(has(oldObject.spec.workload) ? [oldObject.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(oldObject.spec.manifests) ? oldObject.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(oldObject.spec.manifests) ? dyn(oldObject.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(oldObject.spec.manifests) ? dyn(oldObject.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(oldObject.spec.artifact) && has(oldObject.spec.artifact.namespaces) ? oldObject.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.spec.artifact) && has(oldObject.spec.artifact.kinds) ? oldObject.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
+    name: oldPayloadScopes
+  - expression: 'oldObject == null ? [] : variables.oldPayloadScopes.size() > 0 ? variables.oldPayloadScopes : variables.deployedScopes.size() > 0 && variables.oldPayloadScopes.size() == 0 ? variables.deployedScopes : [''namespaces/'' + (has(oldObject.metadata.annotations) && ''rollout.example.com/namespace'' in oldObject.metadata.annotations ? oldObject.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
+    name: oldScopes
+  - expression: '(has(object.spec.workload) ? [object.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? object.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(object.spec.artifact) && has(object.spec.artifact.namespaces) ? object.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(object.spec.artifact) && has(object.spec.artifact.kinds) ? object.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
+    name: newPayloadScopes
+  - expression: 'object == null ? [] : variables.newPayloadScopes.size() > 0 ? variables.newPayloadScopes : variables.deployedScopes.size() > 0 && variables.oldPayloadScopes.size() == 0 ? variables.deployedScopes : oldObject != null && has(object.spec.manifests) && variables.oldPayloadScopes.size() > 0 && has(oldObject.status) && has(oldObject.status.run) && oldObject.status.run > 0 ? [] : [''namespaces/'' + (has(object.metadata.annotations) && ''rollout.example.com/namespace'' in object.metadata.annotations ? object.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
+    name: newScopes
+  - expression: 'object == null ? [] : ([dyn(object.spec)] + dyn(object.spec).?rolloutStrategy.?stages.orValue([])) .map(owner, has(owner.analysis), owner.analysis)'
+    name: newAnalyses
+  - expression: variables.newAnalyses.map(analysis, analysis.?metrics.orValue([]).map(metric, has(metric.query), string(metric.query)) + ['good', 'total', 'duration'].map(field, has(analysis.successRate) && field in analysis.successRate, string(analysis.successRate[field])))
+    name: newQueries
+  - expression: 'object == null ? [] : (variables.newAnalyses.map(analysis, (analysis.?successRate.?workloads.orValue([]).map(workload, workload.namespace) + analysis.?alerts.?namespaces.orValue([]) + [analysis.?alerts.?match[?''namespace''].orValue(analysis.?alerts.?match[?''rollout''].orValue(request.name) == request.name ? '''' : ''*'')]) .map(name, ''/'' + string(name) + ''/'').join('' '')) + dyn(object.spec).?manifests.orValue([]).map(item, string(item.?metadata.?annotations[?''rollout.example.com/workloads''].orValue('''')))) .join('' '').findAll(''/[a-z0-9*-]+/'').map(match, ''namespaces/'' + match.replace(''/'', ''''))'
+    name: newMeasured
+  - expression: 'oldObject == null ? [] : ([dyn(oldObject.spec)] + dyn(oldObject.spec).?rolloutStrategy.?stages.orValue([])) .map(owner, has(owner.analysis), owner.analysis)'
+    name: oldAnalyses
+  - expression: variables.oldAnalyses.map(analysis, analysis.?metrics.orValue([]).map(metric, has(metric.query), string(metric.query)) + ['good', 'total', 'duration'].map(field, has(analysis.successRate) && field in analysis.successRate, string(analysis.successRate[field])))
+    name: oldQueries
+  - expression: 'oldObject == null ? [] : (variables.oldAnalyses.map(analysis, (analysis.?successRate.?workloads.orValue([]).map(workload, workload.namespace) + analysis.?alerts.?namespaces.orValue([]) + [analysis.?alerts.?match[?''namespace''].orValue(analysis.?alerts.?match[?''rollout''].orValue(request.name) == request.name ? '''' : ''*'')]) .map(name, ''/'' + string(name) + ''/'').join('' '')) + dyn(oldObject.spec).?manifests.orValue([]).map(item, string(item.?metadata.?annotations[?''rollout.example.com/workloads''].orValue('''')))) .join('' '').findAll(''/[a-z0-9*-]+/'').map(match, ''namespaces/'' + match.replace(''/'', ''''))'
+    name: oldMeasured
+  - expression: variables.newPayloadScopes + variables.newMeasured.filter(scope, !(scope in variables.oldMeasured))
+    name: scopes
+  - expression: variables.scopes
+    name: remaining0
+  - expression: variables.remaining0.filter(item, item != variables.remaining0[0])
+    name: remaining1
+  - expression: variables.remaining1.filter(item, item != variables.remaining1[0])
+    name: remaining2
+  - expression: variables.remaining2.filter(item, item != variables.remaining2[0])
+    name: remaining3
+  - expression: variables.remaining3.filter(item, item != variables.remaining3[0])
+    name: remaining4
+  - expression: variables.remaining4.filter(item, item != variables.remaining4[0])
+    name: remaining5
+  - expression: variables.remaining5.filter(item, item != variables.remaining5[0])
+    name: remaining6
+  - expression: variables.remaining6.filter(item, item != variables.remaining6[0])
+    name: remaining7
+  - expression: variables.remaining7.filter(item, item != variables.remaining7[0])
+    name: remaining8
+  - expression: variables.remaining8.filter(item, item != variables.remaining8[0])
+    name: remaining9
+  - expression: variables.remaining9.filter(item, item != variables.remaining9[0])
+    name: remaining10
+  - expression: variables.remaining10.filter(item, item != variables.remaining10[0])
+    name: remaining11
+  - expression: variables.remaining11.filter(item, item != variables.remaining11[0])
+    name: remaining12
+  - expression: variables.remaining12.filter(item, item != variables.remaining12[0])
+    name: remaining13
+  - expression: variables.remaining13.filter(item, item != variables.remaining13[0])
+    name: remaining14
+  - expression: variables.remaining14.filter(item, item != variables.remaining14[0])
+    name: remaining15
+  - expression: variables.remaining15.filter(item, item != variables.remaining15[0])
+    name: remaining16
+  - expression: '''user "'' + request.userInfo.username + ''" may not '' + request.operation.lowerAscii() + '' rollout "'' + request.name + ''"'' + '': requires verb '' + ''deploy'' + '' in group rollout.example.com on '''
+    name: denial
+  - expression: authorizer.group('rollout.example.com').resource('namespaces').name('*').check('deploy').allowed() && authorizer.group('rollout.example.com').resource('kinds').name('*').check('deploy').allowed()
+    name: allowedInAllScopes
+  - expression: ([r'\{\{\s*namespace\s*\}\}'] + [variables.remaining0, variables.remaining1, variables.remaining2, variables.remaining3, variables.remaining4, variables.remaining5, variables.remaining6, variables.remaining7, variables.remaining8, variables.remaining9, variables.remaining10, variables.remaining11, variables.remaining12, variables.remaining13, variables.remaining14, variables.remaining15].map(scopes, scopes.size() > 0 && scopes[0].matches('^namespaces/[a-z0-9-]+$'), scopes[0].split('/')[1])).join('|')
+    name: ownValues
+  - expression: r"""^(?:[-+*/%^<>(),@\s]|[=!<>]=|\.?\d[\w.]*|\{\{\s*window\s*\}\}|\[(?:[\s:]|\.?\d[\w.]*|\{\{\s*window\s*\}\})*\]|(?:"(?:\\[\\"'ntx]|[^"\\\n])*"|'(?:\\[\\"'ntx]|[^'\\\n])*'|\x60(?:\\[dswDSW.]|[^\x60\\\n])*\x60)|\b(?i:and|or|unless|atan2|bool|offset|group_left|group_right|inf|nan|default|if|ifnot)\b|\b(?i:by|without|on|ignoring|group_left|group_right)\s*\((?:[\w.,\s]|"[\w./-]*")*\)|\b\w+(?:\s+(?i:by|without)\s*\((?:[\w.,\s]|"[\w./-]*")*\))?\s*\(|[\w:.]*\s*\{(?:\s*(?:(?:[\w.]+|"[^"\\\n]*")\s*(?:=~?|![=~])\s*)?(?:"(?:\\[\\"'ntx]|[^"\\\n])*"|'(?:\\[\\"'ntx]|[^'\\\n])*'|\x60(?:\\[dswDSW.]|[^\x60\\\n])*\x60)\s*,)*\s*(?:[\w.]*namespace[\w.]*|"(?:[\w.]*namespace[\w.]*)")\s*=\s*(?:"(?:OWN)"|'(?:OWN)')\s*(?:,\s*(?:(?:[\w.]+|"[^"\\\n]*")\s*(?:=~?|![=~])\s*)?(?:"(?:\\[\\"'ntx]|[^"\\\n])*"|'(?:\\[\\"'ntx]|[^'\\\n])*'|\x60(?:\\[dswDSW.]|[^\x60\\\n])*\x60)\s*)*,?\s*\})*$""".replace('OWN', variables.ownValues)
+    name: pattern
+  - expression: variables.newQueries.map(queries, queries.filter(query, !variables.oldQueries.exists(old, query in old) && (!query.matches(variables.pattern) || query.matches(r'\binfo\s*\(')))).filter(queries, queries.size() > 0)
+    name: foreignQueries
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
   name: global-controller-payload-secrets
 spec:
   failurePolicy: Fail
@@ -1062,18 +1215,21 @@ spec:
   - expression: variables.remaining16.size() == 0 || variables.allowedInAllScopes
     messageExpression: variables.denial + 'all namespaces and kinds, because the rollout has more than 16 scopes'
     reason: Forbidden
+  - expression: request.operation != 'CREATE' || authorizer.group('rollout.example.com').resource('clusterscoperollouts').name(object.metadata.name).check('get').allowed()
+    messageExpression: '''user "'' + request.userInfo.username + ''" may not create rollout "'' + object.metadata.name + ''": requires verb get on that name; ask an administrator to add it to the resourceNames of your role'''
+    reason: Forbidden
   variables:
-  - expression: 'oldObject == null || !has(oldObject.status) || !has(oldObject.status.retiredScopes) ? [] : (has(oldObject.status.retiredScopes.namespaces) ? oldObject.status.retiredScopes.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.status.retiredScopes.kinds) ? oldObject.status.retiredScopes.kinds : []).map(item, ''kinds/'' + item)'
-    name: retiredScopes
+  - expression: 'oldObject == null || !has(oldObject.status) || !has(oldObject.status.deployedScopes) ? [] : (has(oldObject.status.deployedScopes.namespaces) ? oldObject.status.deployedScopes.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.status.deployedScopes.kinds) ? oldObject.status.deployedScopes.kinds : []).map(item, ''kinds/'' + item)'
+    name: deployedScopes
   - expression: '(has(oldObject.spec.workload) ? [oldObject.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(oldObject.spec.manifests) ? oldObject.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(oldObject.spec.manifests) ? dyn(oldObject.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(oldObject.spec.manifests) ? dyn(oldObject.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(oldObject.spec.artifact) && has(oldObject.spec.artifact.namespaces) ? oldObject.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.spec.artifact) && has(oldObject.spec.artifact.kinds) ? oldObject.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
     name: oldPayloadScopes
-  - expression: 'oldObject == null ? [] : variables.oldPayloadScopes.size() > 0 ? variables.oldPayloadScopes : variables.retiredScopes.size() > 0 ? variables.retiredScopes : [''namespaces/'' + (has(oldObject.metadata.annotations) && ''rollout.example.com/namespace'' in oldObject.metadata.annotations ? oldObject.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
+  - expression: 'oldObject == null ? [] : variables.oldPayloadScopes.size() > 0 ? variables.oldPayloadScopes : variables.deployedScopes.size() > 0 && variables.oldPayloadScopes.size() == 0 ? variables.deployedScopes : [''namespaces/'' + (has(oldObject.metadata.annotations) && ''rollout.example.com/namespace'' in oldObject.metadata.annotations ? oldObject.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
     name: oldScopes
   - expression: '(has(object.spec.workload) ? [object.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? object.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(object.spec.artifact) && has(object.spec.artifact.namespaces) ? object.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(object.spec.artifact) && has(object.spec.artifact.kinds) ? object.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
     name: newPayloadScopes
-  - expression: 'object == null ? [] : variables.newPayloadScopes.size() > 0 ? variables.newPayloadScopes : variables.retiredScopes.size() > 0 ? variables.retiredScopes : oldObject != null && has(object.spec.manifests) && variables.oldPayloadScopes.size() > 0 && has(oldObject.status) && has(oldObject.status.run) && oldObject.status.run > 0 ? [] : [''namespaces/'' + (has(object.metadata.annotations) && ''rollout.example.com/namespace'' in object.metadata.annotations ? object.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
+  - expression: 'object == null ? [] : variables.newPayloadScopes.size() > 0 ? variables.newPayloadScopes : variables.deployedScopes.size() > 0 && variables.oldPayloadScopes.size() == 0 ? variables.deployedScopes : oldObject != null && has(object.spec.manifests) && variables.oldPayloadScopes.size() > 0 && has(oldObject.status) && has(oldObject.status.run) && oldObject.status.run > 0 ? [] : [''namespaces/'' + (has(object.metadata.annotations) && ''rollout.example.com/namespace'' in object.metadata.annotations ? object.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
     name: newScopes
-  - expression: variables.newScopes + variables.oldScopes
+  - expression: variables.newScopes + variables.oldScopes + variables.deployedScopes
     name: scopes
   - expression: variables.scopes
     name: remaining0
@@ -1397,17 +1553,17 @@ spec:
     name: orderUnchanged
   - expression: '!has(object.metadata.ownerReferences) || (has(oldObject.metadata.ownerReferences) && object.metadata.ownerReferences.all(owner, owner in oldObject.metadata.ownerReferences))'
     name: noOwnerAdded
-  - expression: 'oldObject == null || !has(oldObject.status) || !has(oldObject.status.retiredScopes) ? [] : (has(oldObject.status.retiredScopes.namespaces) ? oldObject.status.retiredScopes.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.status.retiredScopes.kinds) ? oldObject.status.retiredScopes.kinds : []).map(item, ''kinds/'' + item)'
-    name: retiredScopes
+  - expression: 'oldObject == null || !has(oldObject.status) || !has(oldObject.status.deployedScopes) ? [] : (has(oldObject.status.deployedScopes.namespaces) ? oldObject.status.deployedScopes.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.status.deployedScopes.kinds) ? oldObject.status.deployedScopes.kinds : []).map(item, ''kinds/'' + item)'
+    name: deployedScopes
   - expression: '(has(oldObject.spec.workload) ? [oldObject.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(oldObject.spec.manifests) ? oldObject.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(oldObject.spec.manifests) ? dyn(oldObject.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(oldObject.spec.manifests) ? dyn(oldObject.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(oldObject.spec.artifact) && has(oldObject.spec.artifact.namespaces) ? oldObject.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(oldObject.spec.artifact) && has(oldObject.spec.artifact.kinds) ? oldObject.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
     name: oldPayloadScopes
-  - expression: 'oldObject == null ? [] : variables.oldPayloadScopes.size() > 0 ? variables.oldPayloadScopes : variables.retiredScopes.size() > 0 ? variables.retiredScopes : [''namespaces/'' + (has(oldObject.metadata.annotations) && ''rollout.example.com/namespace'' in oldObject.metadata.annotations ? oldObject.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
+  - expression: 'oldObject == null ? [] : variables.oldPayloadScopes.size() > 0 ? variables.oldPayloadScopes : variables.deployedScopes.size() > 0 && variables.oldPayloadScopes.size() == 0 ? variables.deployedScopes : [''namespaces/'' + (has(oldObject.metadata.annotations) && ''rollout.example.com/namespace'' in oldObject.metadata.annotations ? oldObject.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
     name: oldScopes
   - expression: '(has(object.spec.workload) ? [object.spec.workload] : []).map(item, has(item.namespace) && item.namespace != '''' ? ''namespaces/'' + item.namespace : ''kinds/'' + item.kind.lowerAscii() + (has(item.apiVersion) && item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? object.spec.manifests : []).map(item, has(item.metadata) && has(item.metadata.namespace) && item.metadata.namespace != '''' ? ''namespaces/'' + item.metadata.namespace : ''kinds/'' + item.kind.lowerAscii() + (item.apiVersion.contains(''/'') ? ''.'' + item.apiVersion.split(''/'')[0] : '''')) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.targetNamespace) && !(item.spec.targetNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.targetNamespace) + (has(object.spec.manifests) ? dyn(object.spec.manifests) : []).map(item, item.apiVersion.split(''/'')[0] in [''helm.toolkit.fluxcd.io'', ''kustomize.toolkit.fluxcd.io''] && has(item.spec) && has(item.spec.storageNamespace) && !(item.spec.storageNamespace in [dyn(null), dyn('''')]), ''namespaces/'' + item.spec.storageNamespace) + (has(object.spec.artifact) && has(object.spec.artifact.namespaces) ? object.spec.artifact.namespaces : []).map(item, ''namespaces/'' + item) + (has(object.spec.artifact) && has(object.spec.artifact.kinds) ? object.spec.artifact.kinds : []).map(item, ''kinds/'' + item)'
     name: newPayloadScopes
-  - expression: 'object == null ? [] : variables.newPayloadScopes.size() > 0 ? variables.newPayloadScopes : variables.retiredScopes.size() > 0 ? variables.retiredScopes : oldObject != null && has(object.spec.manifests) && variables.oldPayloadScopes.size() > 0 && has(oldObject.status) && has(oldObject.status.run) && oldObject.status.run > 0 ? [] : [''namespaces/'' + (has(object.metadata.annotations) && ''rollout.example.com/namespace'' in object.metadata.annotations ? object.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
+  - expression: 'object == null ? [] : variables.newPayloadScopes.size() > 0 ? variables.newPayloadScopes : variables.deployedScopes.size() > 0 && variables.oldPayloadScopes.size() == 0 ? variables.deployedScopes : oldObject != null && has(object.spec.manifests) && variables.oldPayloadScopes.size() > 0 && has(oldObject.status) && has(oldObject.status.run) && oldObject.status.run > 0 ? [] : [''namespaces/'' + (has(object.metadata.annotations) && ''rollout.example.com/namespace'' in object.metadata.annotations ? object.metadata.annotations[''rollout.example.com/namespace''] : ''*'')]'
     name: newScopes
-  - expression: variables.newScopes + variables.oldScopes
+  - expression: variables.newScopes + variables.oldScopes + variables.deployedScopes
     name: scopes
   - expression: variables.oldScopes.all(scope, scope == 'namespaces/*' || scope in variables.newScopes)
     name: scopesPreserved
@@ -1649,6 +1805,19 @@ metadata:
   name: global-controller-orphan
 spec:
   policyName: global-controller-orphan
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  labels:
+    app.kubernetes.io/name: global-controller
+    app.kubernetes.io/part-of: rollout
+    app.kubernetes.io/version: 0.1.0
+  name: global-controller-queries
+spec:
+  policyName: global-controller-queries
   validationActions:
   - Deny
 ---

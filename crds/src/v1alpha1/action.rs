@@ -132,7 +132,9 @@ impl RolloutActionSpec {
         let condition = match (self.stage.as_str(), self.step) {
             ("", _) => "the step's clusters are healthy and its pause has ended".to_owned(),
             (stage, 0) => format!("stage {stage} is ready to start"),
-            (stage, step) => format!("the clusters of step {step} in stage {stage} are healthy and its pause has ended"),
+            (stage, step) => {
+                format!("the clusters of step {step} in stage {stage} are healthy and its pause has ended")
+            }
         };
         (self.action == ActionKind::Approve).then(|| format!("The approval takes effect when {condition}"))
     }

@@ -340,7 +340,7 @@ mod tests {
         );
         assert_eq!(
             format(json!(null)),
-            "approve checkout v2 (r), run 2, step 1: pending: the controller has not processed it yet. To check its status, run: kubectl get roact checkout-approve-x7"
+            "approve checkout v2 (r), run 2, step 1: pending: the controller has not processed it yet. To check its status, run: kubectl clusterrollout explain checkout"
         );
     }
 
