@@ -1,7 +1,7 @@
 //! Publishes the outcomes of user actions and deletes old actions.
 
 use anyhow::Result;
-use crds::{ActionKind, ActionOutcome, ClusterScopeRollout, RolloutAction, RolloutActionStatus, Scopes};
+use crds::{ActionOutcome, ClusterScopeRollout, RolloutAction, RolloutActionStatus, Scopes};
 use kube::api::{DeleteParams, GetParams, Preconditions, Request};
 use kube::{Client, Resource as _, ResourceExt as _};
 use rollout_core::{RolloutName, TimeDelta, Timestamp, check_action_target};
