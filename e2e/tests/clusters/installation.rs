@@ -72,7 +72,7 @@ fn yaml_from_guide(name: &str) -> String {
 
 async fn team_rbac_from_guide_works(fleet: &InstalledFleet) {
     let kubectl = fleet.hub.kubectl();
-    kubectl.apply_server_side(&yaml_from_guide("team-shop")).await.unwrap();
+    kubectl.apply_server_side(&yaml_from_guide("team-shop").replace("[checkout, cart]", "[first]")).await.unwrap();
     for role in ["rollout-user", "team-shop"] {
         let role = format!("--clusterrole={role}");
         kubectl.ok(&["create", "clusterrolebinding", &role[14..], &role, "--user=ann"]).await.unwrap();

@@ -35,6 +35,9 @@ spec:
   failurePolicy: Fail
   {{- include "rollout-hub.rolloutWrites" . | nindent 2 }}
   matchConditions:
+  # The account policy keeps the controller from changing a spec.
+  - name: requested-by-user
+    expression: request.userInfo.username != 'system:serviceaccount:{{ .Values.namespace }}:{{ .Values.serviceAccount.name }}'
   - name: team-changes-spec
     expression: >-
       (request.operation == 'CREATE' || object.metadata.generation != oldObject.metadata.generation)
@@ -49,8 +52,8 @@ spec:
   # A list for each analysis, because CEL cannot flatten.
   - name: {{ $age }}Queries
     expression: >-
-      variables.{{ $age }}Analyses.map(analysis, analysis.?metrics.orValue([]).map(metric, has(metric.query), string(metric.query))
-      + ['good', 'total', 'duration'].map(field, has(analysis.successRate) && field in analysis.successRate, string(analysis.successRate[field])))
+      variables.{{ $age }}Analyses.map(analysis, analysis.?metrics.orValue([]).map(metric, metric.?query.orValue(null) != null, string(metric.query))
+      + ['good', 'total', 'duration'].map(field, analysis.?successRate[?field].orValue(null) != null, string(analysis.successRate[field])))
   # The namespaces of the workloads whose built-in queries a gate runs, and of the alerts that it matches.
   # An alert that names another rollout can be in any.
   - name: {{ $age }}Measured

@@ -210,7 +210,8 @@ async fn send_all(playground: &Playground, team: Team, runs: &[Run]) -> Vec<(Str
             let status = response.status();
             assert_ne!(status, StatusCode::UNAUTHORIZED, "{path}");
             let text = response.text().await?;
-            Ok(if status == StatusCode::TOO_MANY_REQUESTS { Err(text) } else { Ok(text) })
+            // Test notifications are limited to a few in minutes.
+            Ok(if status == StatusCode::TOO_MANY_REQUESTS && !path.ends_with("test") { Err(text) } else { Ok(text) })
         });
         let text = text.await;
         responses.push((format!("{path} {body}"), text));

@@ -67,6 +67,8 @@ fn rule_46_queries_of_a_team_stay_inside_its_namespaces() {
             assert!(!output.success && output.stderr.contains("this query may read others"), "{query}: {output:?}");
         }
 
+        let unset = json!({"successRate": {"good": null, "total": null}, "alerts": null});
+        assert_succeeded(&create(rollout(&unset)).await);
         let rate = json!({"successRate": {"good": OWN[0], "total": FOREIGN[1]}});
         let mut staged = rollout(&Value::Null);
         staged["spec"]["rolloutStrategy"] = json!({"stages": [{"name": "a", "targetClusters": ["none"], "analysis": rate}]});
@@ -86,7 +88,7 @@ fn rule_46_queries_of_a_team_stay_inside_its_namespaces() {
         for (namespace, is_allowed) in [("shop", true), ("pay", false)] {
             let annotations = json!({crds::WORKLOADS_ANNOTATION: format!("Deployment/shop/a\nDeployment/{namespace}/b")});
             let mut declared = rollout(&Value::Null);
-            declared["spec"]["workload"] = Value::Null;
+            declared["spec"].as_object_mut().unwrap().remove("workload");
             declared["spec"]["manifests"] = json!([{"apiVersion": "helm.toolkit.fluxcd.io/v2", "kind": "HelmRelease",
                                                     "metadata": {"namespace": "shop", "name": "a", "annotations": annotations}}]);
             let output = create(declared).await;
