@@ -13,7 +13,7 @@ use crate::common::gitops::{expect_refusal, read_guide_snippet, run_all, wait_fo
 use crate::common::pods::{Pods, apply_objects, workload};
 use crate::common::{
     EAST, apply, kubectl_on, member_kubectl, rollout_of, start_fleet, stop_fleet, wait_for_output, wait_for_phase,
-    wait_for_reason,
+    wait_for_reason, wait_for_status,
 };
 use crate::gitops_example::{commit, git, serve_git};
 
@@ -61,6 +61,7 @@ async fn rule_13_settings_that_keep_real_flux_from_deploying_are_refused() {
         async { app("generated").await.indirect_use_is_refused().await }.boxed_local(),
         async { app("charted").await.chart_must_follow_each_revision().await }.boxed_local(),
         async { app("stopped").await.consumer_that_is_suspended_during_the_run_holds_it().await }.boxed_local(),
+        async { app("shared").await.rollback_waits_for_a_consumer_that_was_suspended().await }.boxed_local(),
         async { app("ignored").await.ignore_rule_of_the_guide_keeps_the_existing_one().await }.boxed_local(),
     ])
     .await;
@@ -142,6 +143,29 @@ impl<'a> App<'a> {
             .await;
         self.patch("kustomization", json!({"suspend": false, "dependsOn": null})).await;
         self.expect_success().await;
+    }
+
+    /// A second consumer, which deploys nothing, stays active.
+    async fn rollback_waits_for_a_consumer_that_was_suspended(&self) {
+        self.add_kustomization().await;
+        let patch = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: any}, $patch: delete}";
+        let patches = json!([{"target": {"kind": "Deployment"}, "patch": patch}]);
+        let spec = json!({"interval": "10m", "prune": true, "path": "templates", "sourceRef": self.reference(), "patches": patches});
+        self.add("kustomize.toolkit.fluxcd.io/v1", "Kustomization", "second", spec).await;
+        self.kubectl(&["wait", "kustomization", "second", "--for=condition=Ready", "--timeout=2m"]).await;
+        apply(self.playground, &self.rollout().replace("setWeight: 100", "setWeight: 100, approval: Required")).await;
+        wait_for_reason(self.playground, self.name, "Approval").await;
+        self.patch("kustomization", json!({"suspend": true})).await;
+        self.playground.plugin().ok(&["abort", self.name, "--reason", "errors"]).await.unwrap();
+        let names_consumer = |status: &crds::ClusterScopeRolloutStatus| {
+            assert_ne!(status.phase, Some(Phase::RolledBack));
+            format!("{status:?}").contains("shop/shared was suspended")
+        };
+        wait_for_status(self.playground, self.name, "to wait for the consumer", names_consumer).await;
+        self.patch("kustomization", json!({"suspend": false})).await;
+        wait_for_phase(self.playground, self.name, Phase::RolledBack).await;
+        let image = ["get", "deployment", self.name, "-o=jsonpath={.spec.template.spec.containers[0].image}"];
+        assert!(self.kubectl(&image).await.ends_with(":1.0.0"));
     }
 
     async fn ignore_rule_of_the_guide_keeps_the_existing_one(&self) {

@@ -270,7 +270,7 @@ fn rule_77_hotfix_that_meets_a_freeze_alerts_and_is_told_every_obstacle() {
 
 #[test]
 fn rule_77_queued_hotfix_is_told_the_way_past_the_window_of_the_run_ahead() {
-    let mut sim = assigned(|spec| spec.on_new_revision = Some("Queue"));
+    let mut sim = assigned(|spec| spec.queue = true);
     sim.reconcile_agent("m01");
     sim.set_policies([closed("nights", &[(0, DAY)])]);
     sim.settle();
