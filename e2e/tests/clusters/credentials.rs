@@ -47,7 +47,7 @@ async fn rule_98_render_writes_and_prints_no_credential() {
         ("--chart chart -f secret.yaml --set broken=true", "REDACTED"),
         ("--chart chart --set db.password=a,$MARK", "REDACTED"),
         ("--chart chart --push oci://ci:$MARK@$HOST/web", "oci://HOST/REPOSITORY"),
-        ("--chart chart --variant https://ci:$MARK@$HOST/a,b --soak https://ci:$MARK@a", "invalid value"),
+        ("--chart chart --variant prod:https://ci:$MARK@$HOST/a", "NAME:SELECTOR:URL"),
         ("--chart \"ftp://ci:$MARK@$HOST/web.tgz?x=$MARK\"", "error"),
     ];
     let runs = cases.iter().map(async |(flags, expected)| {

@@ -212,6 +212,10 @@ pub(crate) struct VariantSource {
 }
 
 fn parse_variant(text: &str) -> Result<VariantSource, String> {
+    // A URL that is split at its colons would keep its password in a message.
+    if text.splitn(3, ':').skip(1).any(|part| part.starts_with("//")) {
+        return Err("a URL must follow the name and the selector, as in NAME:SELECTOR:URL or NAME::URL".to_owned());
+    }
     // Only the paths, which may be URLs, can contain a colon.
     let mut parts = text.splitn(3, ':');
     let name = parse_dns_label(parts.next().unwrap_or_default()).map_err(|error| format!("the name {error}"))?;

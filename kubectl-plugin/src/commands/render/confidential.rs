@@ -193,13 +193,28 @@ fn is_in_field(value: &Value, field: &Value) -> bool {
     }
     // Helm prints a large number from a values file as `1.2345678e+07`.
     let with_exponent = value.as_f64().map(|number| format!("{number:e}").replace('e', "e+0"));
-    let decoded = ByteString::deserialize(field).ok().map(|bytes| String::from_utf8_lossy(&bytes.0).into_owned());
     // Some charts expect a value that is already encoded.
-    decoded.into_iter().chain([to_text(field)]).any(|content| {
+    list_readings(&to_text(field)).iter().any(|content| {
         content.trim() == text
-            || contains_escaped(&content, &text)
+            || contains_escaped(content, &text)
             || with_exponent.as_ref().is_some_and(|number| content.contains(number))
     })
+}
+
+/// Returns a text, and the decoded form of each of its words that is Base64, as in `Basic dXNlcjpwYXNz`.
+fn list_readings(text: &str) -> Vec<String> {
+    let mut readings = vec![text.to_owned()];
+    for word in text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '+' && letter != '/') {
+        // Many short words are valid Base64 by chance.
+        if word.len() <= MIN_WORD_BYTES && word != text.trim_end_matches('=') {
+            continue;
+        }
+        let padded = format!("{word}{}", "=".repeat(word.len().next_multiple_of(4) - word.len()));
+        if let Ok(ByteString(bytes)) = ByteString::deserialize(&Value::from(padded)) {
+            readings.push(String::from_utf8_lossy(&bytes).into_owned());
+        }
+    }
+    readings
 }
 
 /// Returns true if `content` has the words of `text` in a row. JSON, YAML and URLs escape or indent only what is between them.
@@ -301,6 +316,7 @@ mod tests {
             (json!("p@ss/wörd"), "db://app:p%40ss%2Fw%C3%B6rd@db", true),
             (json!("-----KEY-----\nab\ncd\n"), "key: |\n        -----KEY-----\n        ab\n        cd", true),
             (json!("abcd"), "db://app:abcd@db", true),
+            (json!("pass"), "header: Basic dXNlcjpwYXNz", true),
             (json!("shop.example.com"), "shop is one example of a service", false),
             (json!(3), "db://app3", false),
         ] {
