@@ -1,7 +1,7 @@
 //! Client for the controller's dashboard API, which serves data that is not stored in hub objects.
 
 use std::net::IpAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use crds::{ClusterChanges, FullPayload, PlanRequest, PlanResponse, Revision, RolloutHistory, RunDetails, RunList};
@@ -14,6 +14,10 @@ use serde::de::DeserializeOwned;
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout of a plan request. A preflight may take 40 seconds, after the pull of an artifact.
 const PLAN_TIMEOUT: Duration = Duration::from_mins(3);
+/// How long a request is repeated while the controller is busy or loading. It outlasts an election.
+const RETRY_PERIOD: Duration = Duration::from_secs(5);
+/// Delay before each repetition.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Environment variable with a hub token, for controllers that require a login. Kubeconfig credentials are never sent
 /// to a controller.
@@ -32,6 +36,8 @@ pub(crate) fn controller_client(url: &str) -> Result<Client> {
         "{TOKEN_ENV} would be sent to {url} unencrypted; use an https URL, or omit --controller to port-forward"
     );
     config.auth_info.token = token.map(Into::into);
+    // kube's retries outlast every timeout, which would hide the controller's reason for a 503.
+    config.default_retry = false;
     // The event stream stays open as long as the dashboard does.
     config.read_timeout = None;
     Client::try_from(config).context("failed to create the controller client")
@@ -160,7 +166,7 @@ async fn send<T: DeserializeOwned>(
     timeout: Duration,
 ) -> Result<T> {
     let controller_client = controller_client(controller_url)?;
-    let response = tokio::time::timeout(timeout, controller_client.request::<T>(request)).await;
+    let response = tokio::time::timeout(timeout, send_with_retries(&controller_client, request)).await;
     let unreachable_message = || {
         format!(
             "unable to connect to the controller at {controller_url} (use --controller to set another URL, or omit it to port-forward)"
@@ -174,6 +180,18 @@ async fn send<T: DeserializeOwned>(
         }
         Err(kube::Error::Api(status)) => Err(anyhow!("error from controller ({}): {}", status.code, status.message)),
         Err(error) => Err(error).with_context(unreachable_message),
+    }
+}
+
+/// Returns the first response that is not a temporary refusal, or the last one after [`RETRY_PERIOD`].
+async fn send_with_retries<T: DeserializeOwned>(client: &Client, request: http::Request<Vec<u8>>) -> kube::Result<T> {
+    let deadline = Instant::now() + RETRY_PERIOD;
+    loop {
+        match client.request(request.clone()).await {
+            Err(kube::Error::Api(status)) if matches!(status.code, 429 | 503 | 504) && Instant::now() < deadline => {}
+            result => return result,
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
