@@ -955,6 +955,8 @@ metadata:
 spec:
   failurePolicy: Fail
   matchConditions:
+  - expression: request.userInfo.username != 'system:serviceaccount:rollout-system:global-controller'
+    name: requested-by-user
   - expression: (request.operation == 'CREATE' || object.metadata.generation != oldObject.metadata.generation) && !authorizer.group('rollout.example.com').resource('namespaces').name('*').check('deploy').allowed()
     name: team-changes-spec
   matchConstraints:
@@ -1040,13 +1042,13 @@ spec:
     name: newScopes
   - expression: 'object == null ? [] : ([dyn(object.spec)] + dyn(object.spec).?rolloutStrategy.?stages.orValue([])) .map(owner, has(owner.analysis), owner.analysis)'
     name: newAnalyses
-  - expression: variables.newAnalyses.map(analysis, analysis.?metrics.orValue([]).map(metric, has(metric.query), string(metric.query)) + ['good', 'total', 'duration'].map(field, has(analysis.successRate) && field in analysis.successRate, string(analysis.successRate[field])))
+  - expression: variables.newAnalyses.map(analysis, analysis.?metrics.orValue([]).map(metric, metric.?query.orValue(null) != null, string(metric.query)) + ['good', 'total', 'duration'].map(field, analysis.?successRate[?field].orValue(null) != null, string(analysis.successRate[field])))
     name: newQueries
   - expression: 'object == null ? [] : (variables.newAnalyses.map(analysis, (analysis.?successRate.?workloads.orValue([]).map(workload, workload.namespace) + analysis.?alerts.?namespaces.orValue([]) + [analysis.?alerts.?match[?''namespace''].orValue(analysis.?alerts.?match[?''rollout''].orValue(request.name) == request.name ? '''' : ''*'')]) .map(name, ''/'' + string(name) + ''/'').join('' '')) + dyn(object.spec).?manifests.orValue([]).map(item, string(item.?metadata.?annotations[?''rollout.example.com/workloads''].orValue('''')))) .join('' '').findAll(''/[a-z0-9*-]+/'').map(match, ''namespaces/'' + match.replace(''/'', ''''))'
     name: newMeasured
   - expression: 'oldObject == null ? [] : ([dyn(oldObject.spec)] + dyn(oldObject.spec).?rolloutStrategy.?stages.orValue([])) .map(owner, has(owner.analysis), owner.analysis)'
     name: oldAnalyses
-  - expression: variables.oldAnalyses.map(analysis, analysis.?metrics.orValue([]).map(metric, has(metric.query), string(metric.query)) + ['good', 'total', 'duration'].map(field, has(analysis.successRate) && field in analysis.successRate, string(analysis.successRate[field])))
+  - expression: variables.oldAnalyses.map(analysis, analysis.?metrics.orValue([]).map(metric, metric.?query.orValue(null) != null, string(metric.query)) + ['good', 'total', 'duration'].map(field, analysis.?successRate[?field].orValue(null) != null, string(analysis.successRate[field])))
     name: oldQueries
   - expression: 'oldObject == null ? [] : (variables.oldAnalyses.map(analysis, (analysis.?successRate.?workloads.orValue([]).map(workload, workload.namespace) + analysis.?alerts.?namespaces.orValue([]) + [analysis.?alerts.?match[?''namespace''].orValue(analysis.?alerts.?match[?''rollout''].orValue(request.name) == request.name ? '''' : ''*'')]) .map(name, ''/'' + string(name) + ''/'').join('' '')) + dyn(oldObject.spec).?manifests.orValue([]).map(item, string(item.?metadata.?annotations[?''rollout.example.com/workloads''].orValue('''')))) .join('' '').findAll(''/[a-z0-9*-]+/'').map(match, ''namespaces/'' + match.replace(''/'', ''''))'
     name: oldMeasured

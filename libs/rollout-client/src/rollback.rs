@@ -77,11 +77,11 @@ pub fn format_command(rollout: &ClusterScopeRollout, revision: &Revision) -> Str
     let name = rollout.name_any();
     let uninstall = if is_first_installation(rollout, revision) { " --uninstall" } else { "" };
     let command = crds::command!(
-        "kubectl clusterrollout rollback {name} --revision {revision}",
+        "kubectl clusterrollout rollback {name} --revision {revision} --reason REASON",
         name,
         revision = revision.short()
     );
-    format!("{command}{uninstall} --reason REASON")
+    format!("{command}{uninstall}")
 }
 
 #[cfg(test)]

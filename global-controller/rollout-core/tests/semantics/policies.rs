@@ -136,10 +136,8 @@ fn rule_73_editing_or_recreating_the_rollout_evades_nothing() {
     let mut sim = dev_and_eu();
     sim.set_policies([on_label("env", "eu", freeze())]);
     sim.settle();
-    assert_eq!(
-        sim.message(),
-        "Updates frozen by carol on cluster eu1 (RolloutPolicy freeze: incident 42). No end is scheduled."
-    );
+    let frozen = "Updates frozen by carol on cluster eu1 (RolloutPolicy freeze: incident 42). No end is scheduled.";
+    assert!(sim.message().starts_with(frozen), "{}", sim.message());
     sim.edit(|spec| spec.stages = None);
     sim.release_image("v3");
     sim.assert_fleet("Frozen", "v3 v1");

@@ -37,7 +37,7 @@ async fn setup(mode: AccessMode, records: Vec<Op>) -> (TestReplica, Router) {
     replica.add_rollout(rollout());
     let view = DashboardView::new(Arc::clone(&replica.caches), replica.store.leadership(), "fleet".to_owned());
     let (_, hub_config) = FakeUsers::serve(&[
-        ("una", "get clusterscoperollouts mine"),
+        ("una", "get clusterscoperollouts mine, get namespaces shop"),
         ("ada", "get clusterscoperollouts, get namespaces"),
         ("shop", "list clusterscoperollouts, deploy namespaces shop"),
         ("pay", "list clusterscoperollouts, deploy namespaces pay"),
@@ -65,10 +65,19 @@ fn decision(uid: &str, number: u64, at: u64) -> Op {
 
 /// Returns the journal record of a finished run. The rollout's UID equals its name.
 fn finished_run(name: &str, number: i64) -> Op {
+    finished_run_in("shop", name, number)
+}
+
+fn finished_run_in(namespace: &str, name: &str, number: i64) -> Op {
     let before = RolloutState::new(&name.into(), name);
     let mut after = before.clone();
     let at = clock::now() - TimeDelta::from_hours(1) + TimeDelta::from_mins(number);
     after.header.decided_at = at;
+    let spec = set(rollout(), "spec.workload.namespace", namespace)["spec"].take();
+    after
+        .history
+        .payloads
+        .insert(Revision("7a".into()), Payload::from_spec(&serde_json::from_value(spec).unwrap()).unwrap());
     after.history.runs.push(RunHistoryEntry {
         number: RunNumber::new(number),
         revision: Revision("7a".into()),
@@ -295,18 +304,20 @@ async fn decisions_page_into_the_journal_by_number_despite_clock_skew() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn user_sees_only_the_history_of_permitted_rollouts() {
-    let records = vec![finished_run("mine", 1), finished_run("theirs", 2), finished_run("of-a-namespaced-role", 3)];
+    let mut records = vec![finished_run("mine", 1), finished_run("theirs", 2), finished_run("of-a-namespaced-role", 3)];
+    records.push(finished_run_in("pay", "mine", 4));
     let (replica, routes) = setup(AccessMode::Login, records).await;
     let get_as = async |user: &str, path: &str| api_request(path).bearer(user).send(&routes).await;
     assert_eq!(
         field_values(&get_as("ada", "runs").await.json()["runs"], "run"),
-        [3, 2, 1],
+        [4, 3, 2, 1],
         "get on all rollouts is enough without list"
     );
     assert_eq!(field_values(&get_as("una", "runs").await.json()["runs"], "run"), [1]);
     assert_eq!(get_as("una", "runs?rollout=theirs").await.json()["runs"], json!([]));
     assert_eq!(get_as("una", "runs/mine/1").await.status, 200);
     get_as("una", "runs/theirs/2").await.assert_contains(404, "run 2 of rollout theirs not found");
+    assert_eq!(get_as("una", "runs/mine/4").await.status, 404, "that revision is in another namespace");
     for path in ["decisions", "rollouts/r/history", "rollouts/r/payloads/7a"] {
         get_as("una", path).await.assert_contains(403, "cannot view the requested rollouts");
     }
@@ -370,7 +381,9 @@ fn reported_changes(replica: &TestReplica, rollout: &str, count: usize) -> Op {
     let (report, mirror) = (crds::Report::new(&spec, crds::RolloutAssignmentStatus::default()), &replica.caches.mirror);
     assert_eq!(history::changes::build_record(mirror, &report, &log, log.version()).unwrap(), None);
     let (key, value) = history::changes::build_record(mirror, &report, &log, 0).unwrap().unwrap();
-    Op::Put { key, value }
+    // The store has no such rollout, so the record lacks the scopes of its revision.
+    let scoped = String::from_utf8_lossy(&value).replace(r#""kind":"#, r#""scopes":{"namespaces":["shop"]},"kind":"#);
+    Op::Put { key, value: scoped.into() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -205,6 +205,7 @@ async fn rule_79_diff_of_a_run_covers_its_stage_and_hides_variables_without_depl
         let routes = Router::new()
             .route("/{name}/{run}", super::diff_route(&replica))
             .layer(Extension(ConnectInfo("10.0.0.7:5".parse::<SocketAddr>().unwrap())))
+            .layer(Extension(Arc::new(crate::server::auth::visibility::Grants::All)))
             .layer(Extension(hub_client_with_token(&config, user).unwrap()));
         let response = TestRequest::get("/checkout/1").send(&routes).await;
         response.assert_contains(status, if status == 200 { "+   v2" } else { "deploy verb" });
