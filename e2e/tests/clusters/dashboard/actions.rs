@@ -103,6 +103,7 @@ async fn rollback_and_pause_spare_a_hotfix(user: &User<'_>) {
     pause_cannot_be_canceled_once_it_is_sent(user).await;
     user.open("Continue", "v11").await;
     user.set_spec("v12").await;
+    wait_for_status(playground, "checkout", "to start the run of v12", |status| status.version == "v12").await;
     user.confirm_refused().await;
     user.expect_fleet(["v11", "v10"]).await;
     user.act("Continue", "v12").await;
@@ -211,7 +212,10 @@ impl User<'_> {
         text
     }
 
+    /// Waits for the hub's run first. A script can click the hidden buttons of an earlier visit, and their dialog is refused.
     async fn open(&self, action: &str, tag: &str) -> String {
+        let run = wait_for_status(self.playground, "checkout", "to have a run", |status| status.run > 0).await.run;
+        self.wait_for(&format!("card.dataset.run === '{run}'")).await;
         self.open_with(&format!("document.querySelector('[data-action={action}]')"), tag).await
     }
 

@@ -90,6 +90,7 @@ export function drawRollout(page, now) {
   byId("rollout-clusters").href = changedLink({ sort: "state", state: null, value: null, search: null });
   setData(byId("rollout"), {
     name: rollout.name,
+    run: rollout.run,
     phase: rollout.phase ?? "",
     healthy: rollout.counts.healthy,
     total: rollout.counts.total,
