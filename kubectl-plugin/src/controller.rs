@@ -130,7 +130,7 @@ pub(crate) async fn get_sources(controller_url: &str) -> Result<Vec<crds::Source
     send(controller_url, http::Request::get("/api/v1/sources").body(Vec::new())?, PLAN_TIMEOUT).await
 }
 
-/// Fetches who is told when a rollout goes on hold.
+/// Fetches who is notified when a rollout goes on hold.
 pub(crate) async fn get_hold_coverage(controller_url: &str) -> Result<crds::HoldCoverage> {
     send(controller_url, http::Request::get("/api/v1/receivers").body(Vec::new())?, TIMEOUT).await
 }

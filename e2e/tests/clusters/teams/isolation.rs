@@ -54,13 +54,14 @@ fn marker(namespace: &str) -> String {
     format!("secret-of-{namespace}")
 }
 
-/// Returns a rollout with a `ConfigMap` in each namespace. The marker of the last one is also in its version.
+/// Returns a rollout with a `ConfigMap` in each namespace. The marker of the first one is also in its version,
+/// which the status of a rollout shows to all who may read it.
 fn rollout(name: &str, namespaces: &[&str], version: u32) -> Value {
     let config_map = |namespace: &&str| {
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": namespace, "name": format!("isolated-{name}")},
                "data": {"key": format!("{}-{version}", marker(namespace))}})
     };
-    let version = format!("{}-{version}", marker(namespaces.last().unwrap()));
+    let version = format!("{}-{version}", marker(namespaces[0]));
     let strategy = json!({"minReadySeconds": 0, "canary": {"steps": [{"setWeight": 100}], "soak": 0}});
     json!({"apiVersion": "rollout.example.com/v1alpha1", "kind": "ClusterScopeRollout",
            "metadata": {"name": name, "labels": {"of": namespaces[0]}, "annotations": {crds::VERSION_ANNOTATION: version}},

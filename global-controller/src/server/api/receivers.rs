@@ -1,4 +1,4 @@
-//! `/api/v1/receivers`: says who is told of a hold, and sends tests. Any replica sends them itself, to report the result.
+//! `/api/v1/receivers`: says who is notified of a hold, and sends tests. Any replica sends them itself, to report the result.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
