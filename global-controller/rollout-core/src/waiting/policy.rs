@@ -46,7 +46,7 @@ impl WaitingOn {
     pub(crate) fn with_queued_hotfix(mut self, run: &Run, state: &RolloutState, inputs: &Inputs) -> Self {
         if let Self::Policy { hotfix: Some(hotfix), .. } = &mut self
             && state.header.expedited.is_some()
-            && let Some(path) = HotfixPath::of(run, &Vec::from_iter(state.plan.iter()), inputs)
+            && let Some(path) = HotfixPath::of(run, &state.plan.iter().collect::<Vec<_>>(), inputs)
         {
             *hotfix = HotfixPath { is_expedited: true, ..path };
         }
