@@ -122,7 +122,7 @@ fn check_tls(section: TlsSection, problems: &mut Problems) -> Option<EtcdTls> {
             Some(EtcdTls { ca, client_certificate: cert.zip(key) })
         }
         _ => {
-            problems.add(FIELD, "must have either dir, or ca with optional cert and key".to_owned());
+            problems.add(FIELD, "must have either dir, or ca with optional cert and key");
             None
         }
     }

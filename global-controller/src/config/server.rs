@@ -138,7 +138,7 @@ fn check_oauth2(section: OAuth2Section, path: &str, problems: &mut Problems) -> 
             SecretSource::SecretRef { name, key }
         }
         _ => {
-            problems.add(path, "must have either clientSecretFile or clientSecretRef".to_owned());
+            problems.add(path, "must have either clientSecretFile or clientSecretRef");
             return Credentials::None;
         }
     };
@@ -157,7 +157,7 @@ fn check_address(address: &str, path: &str, problems: &mut Problems) -> bool {
         return address.starts_with("https:");
     }
     let Ok(url) = Url::parse(address) else {
-        problems.add(&field, "must be a URL such as https://prometheus.example.com:9090".to_owned());
+        problems.add(&field, "must be a URL such as https://prometheus.example.com:9090");
         return false;
     };
     problems.require(matches!(url.scheme(), "http" | "https") && url.has_host(), &field, || {
@@ -193,7 +193,7 @@ pub(super) fn check_credentials(
             Credentials::Secret { name, key }
         }
         _ => {
-            problems.add(path, "must set at most one of bearerTokenFile, basicAuth and secretRef".to_owned());
+            problems.add(path, "must set at most one of bearerTokenFile, basicAuth and secretRef");
             Credentials::None
         }
     }
@@ -206,10 +206,7 @@ fn check_basic(section: BasicSection, path: &str, problems: &mut Problems) -> Cr
         (Some(name), None) if !name.is_empty() && !name.contains(':') => Username::Name(name),
         (None, Some(file)) => Username::File(file),
         _ => {
-            problems.add(
-                &format!("{path}.basicAuth"),
-                "must have either username, without a colon, or usernameFile".to_owned(),
-            );
+            problems.add(&format!("{path}.basicAuth"), "must have either username, without a colon, or usernameFile");
             Username::Name(String::new())
         }
     };

@@ -259,6 +259,6 @@ fn invalid_spec_does_not_end_the_critical_alert_of_a_run() {
     assert_eq!(sim.reason(), "Invalid");
     let alerts = sim.alerts();
     let critical = alerts.iter().filter(|alert| alert.until.is_none() && alert.labels["severity"] == "critical");
-    assert_eq!(Vec::from_iter(critical.map(|alert| alert.labels["reason"].as_str())), ["TrafficDropped"]);
+    assert_eq!(critical.map(|alert| alert.labels["reason"].as_str()).collect::<Vec<_>>(), ["TrafficDropped"]);
     assert!(sim.notifications.iter().all(|sent| sent.reason == "Invalid"), "{:?}", sim.notifications);
 }

@@ -68,7 +68,7 @@ fn has_literal_credentials(word: &str) -> bool {
         Some((user, host)) if user.rsplit(':').next() == Some(REFERENCE_MARK) => host,
         _ => part,
     });
-    let url = Vec::from_iter(parts).join("://").replace(REFERENCE_MARK, "");
+    let url = parts.collect::<Vec<_>>().join("://").replace(REFERENCE_MARK, "");
     credentials::redact(&url) != url
 }
 
