@@ -17,7 +17,7 @@ const RENDER: &str = "kubectl-clusterrollout render web -n shop -l env";
 #[tokio::test]
 async fn rule_98_render_writes_and_prints_no_credential() {
     let settings = config_map("settings")
-        + r#"data: {text: '{{ .Values.db.password | b64enc }} {{ .Values.url }}{{ if .Values.broken }}{{ fail .Values.db.password }}{{ end }}'}"#;
+        + "data: {text: '{{ .Values.db.password | b64enc }} {{ .Values.url }}{{ if .Values.broken }}{{ fail .Values.db.password }}{{ end }}'}";
     let files = [
         ("chart/templates/settings.yaml", settings.as_str()),
         ("chart/values.yaml", "db: {password: ''}"),
