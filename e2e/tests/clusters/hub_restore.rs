@@ -84,7 +84,7 @@ async fn backup_predates_rollout(playground: &Playground, backup: &Path) {
     let plugin = playground.plugin();
     plugin.ok(&["accept-hub", "checkout", "--reason", "it is complete again"]).await.unwrap();
     let after = wait_for_phase(playground, "checkout", Phase::Succeeded).await;
-    assert_eq!((after.run, after.quarantined_revisions.len()), (1, 0), "the recreated rollout has no history");
+    assert_eq!((after.run, after.quarantined_revisions.len()), (1, 2), "only the rejections are inherited (rule 51)");
     assert_only_ran(watches, |_| V2);
     apply(playground, &checkout(V1, 1)).await;
     let last = wait_for_phase(playground, "checkout", Phase::Succeeded).await;
