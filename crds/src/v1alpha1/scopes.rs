@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Content, ObjectRef, Payload};
+use crate::ObjectRef;
 
 /// The virtual resource in [`crate::GROUP`] whose resource names grant permissions for namespaces. It has no objects.
 pub const NAMESPACES_RESOURCE: &str = "namespaces";
@@ -43,19 +43,6 @@ impl Scopes {
             };
         }
         scopes
-    }
-
-    /// Returns the scopes of a revision.
-    pub fn from_payload(payload: &Payload) -> Self {
-        match &payload.content {
-            Content::Images(workload) => Self { namespaces: [workload.namespace.clone()].into(), ..Self::default() },
-            Content::Fields(fields) => Self::from_objects(std::slice::from_ref(&fields.object)),
-            Content::Manifests(manifests) => {
-                let mut scopes = Self::from_objects(&manifests.objects);
-                scopes.namespaces.extend(manifests.target_namespaces.iter().cloned());
-                scopes
-            }
-        }
     }
 
     /// Adds the `other` scopes, until a list is full. Admission requires permission in all scopes for a full list.

@@ -5,7 +5,8 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::{
-    ActionKind, ClusterScopeRollout, ClusterScopeRolloutSpec, Manifest, ObjectRef, Revision, Scopes, Workload,
+    ActionKind, ClusterScopeRollout, ClusterScopeRolloutSpec, Content, Manifest, ObjectRef, Payload, Revision, Scopes,
+    Workload,
 };
 
 /// The maximum length of any part of a valid object reference, in bytes: that of an API group and version.
@@ -101,6 +102,19 @@ impl Scopes {
         let delivered = manifests.iter().flat_map(Manifest::target_namespaces);
         scopes.namespaces.extend(delivered.map(str::to_owned));
         scopes
+    }
+
+    /// Returns the scopes of a revision.
+    pub fn from_payload(payload: &Payload) -> Self {
+        match &payload.content {
+            Content::Images(workload) => Self { namespaces: [workload.namespace.clone()].into(), ..Self::default() },
+            Content::Fields(fields) => Self::from_objects(std::slice::from_ref(&fields.object)),
+            Content::Manifests(manifests) => {
+                let mut scopes = Self::from_objects(&manifests.objects);
+                scopes.namespaces.extend(manifests.target_namespaces.iter().cloned());
+                scopes
+            }
+        }
     }
 
     /// Returns the scopes that an artifact with these manifests must declare. The gate reads the metrics of declared workloads.

@@ -102,7 +102,7 @@ fn field_values(list: &Value, field: &str) -> Vec<u64> {
 async fn team_sees_and_plans_only_the_rollouts_of_its_namespaces() {
     // The finished run belongs to a deleted rollout of the same name.
     let header = crate::common::records::HeaderRecord::of(&RolloutState::new(&"r".into(), "u"));
-    let records = vec![finished_run("r", 1), put(keys::header("u"), &header).unwrap()];
+    let records = vec![finished_run_in("pay", "r", 1), put(keys::header("u"), &header).unwrap()];
     let (replica, routes) = setup(AccessMode::Login, records).await;
     let client = axum::extract::ConnectInfo("10.0.0.7:5".parse::<std::net::SocketAddr>().unwrap());
     let routes = routes.layer(axum::Extension(client));
