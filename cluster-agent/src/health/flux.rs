@@ -152,11 +152,21 @@ pub(super) fn has_attempted(consumer: &Value, source: &Value, consumers: &[Value
             let chart = find_chart(consumer, source, consumers);
             // The source also waits for the Kustomization that applies a nested release.
             let Some(chart) = chart else { return is_nested_release(consumer, consumers).then_some(true) };
-            let is_packaged = string_at(chart, "/status/observedSourceArtifactRevision") == revision;
-            Some(is_packaged && attempted == string_at(chart, "/status/artifact/revision"))
+            Some(is_packaged(chart, revision) && attempted == string_at(chart, "/status/artifact/revision"))
         }
         _ => None,
     }
+}
+
+/// Returns whether the artifact of a `HelmChart` is built from this revision of its source.
+///
+/// Flux reports the revision as observed before it has replaced the artifact. With `reconcileStrategy: Revision`, the
+/// chart's version has the first 12 digits of the revision's hash.
+fn is_packaged(chart: &Value, revision: &str) -> bool {
+    let hash = revision.rsplit([':', '/']).next().unwrap_or_default();
+    let has_hash = string_at(chart, "/status/artifact/revision").contains(hash.get(..12).unwrap_or(hash));
+    string_at(chart, "/status/observedSourceArtifactRevision") == revision
+        && (has_hash || chart["spec"]["reconcileStrategy"] != "Revision")
 }
 
 /// Returns the `HelmChart` among the `consumers` through which a `HelmRelease` uses the source.
@@ -434,6 +444,16 @@ mod tests {
             let active = list_active(&consumer(was_suspended, "")).collect();
             let readiness = await_resumption(&value(SOURCE), &consumer(true, revision), &active);
             assert_eq!(matches!(readiness, Readiness::Held(_)), is_held, "{was_suspended} {revision}");
+        }
+    }
+
+    #[test]
+    fn rule_19_chart_that_has_only_observed_a_revision_is_not_packaged() {
+        let revision = "2.0.0@sha1:c84a4bffe7da0123456789";
+        for (version, expected) in [("1.0.0+09d4c93f5f9f", false), ("1.0.0+c84a4bffe7da", true)] {
+            let status = json!({"observedSourceArtifactRevision": revision, "artifact": {"revision": version}});
+            let chart = json!({"spec": {"reconcileStrategy": "Revision"}, "status": status});
+            assert_eq!(is_packaged(&chart, revision), expected, "{version}");
         }
     }
 
