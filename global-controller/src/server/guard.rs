@@ -23,6 +23,11 @@ const REJECTION_STATUSES: [StatusCode; 7] = [
     StatusCode::TOO_MANY_REQUESTS,
 ];
 
+/// Fails while a response would miss objects or records.
+pub(crate) fn check_synced(caches: &Caches) -> Result<(), (StatusCode, String)> {
+    caches.check_synced().map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
+}
+
 /// The routes under `/api/v1/` that must work on a replica that cannot sync. An action goes straight to the hub, and `health`
 /// says what is wrong with the store.
 const UNCACHED_ROUTES: [&str; 5] = ["login", "me", "leader", "actions", "health"];
@@ -57,9 +62,9 @@ pub(crate) async fn require_supported_format(
 pub(crate) async fn require_synced(State(caches): State<Arc<Caches>>, request: Request, next: Next) -> Response {
     let route = request.uri().path().strip_prefix("/api/v1/");
     if route.is_some_and(|route| !UNCACHED_ROUTES.contains(&route))
-        && let Err(error) = caches.check_synced()
+        && let Err((status, message)) = check_synced(&caches)
     {
-        return (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "1")], error.to_string()).into_response();
+        return (status, [(header::RETRY_AFTER, "1")], message).into_response();
     }
     next.run(request).await
 }

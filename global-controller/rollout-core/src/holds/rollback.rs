@@ -89,7 +89,7 @@ pub(crate) fn incomplete_rollback(view: RolloutView<'_>) -> Option<WaitingOn> {
     Some(WaitingOn::RollbackIncomplete { members, revision, cause: run.map(Run::describe_failure).unwrap_or_default() })
 }
 
-/// Returns the members that still have a rejected revision, starting with those that are not on their way back.
+/// Returns the members that still have a rejected revision, starting with those that are not rolling back.
 pub(crate) fn unrestored_members(view: RolloutView<'_>) -> impl Iterator<Item = (RollbackCategory, &MemberName)> {
     let RolloutView { state, inputs, .. } = view;
     let has_failed_run = state.runs.iter().any(|run| run.phase == RunPhase::Failed);

@@ -150,7 +150,7 @@ impl Steps<'_> {
             WaitingOn::Policy { block: PolicyBlock::Strategy(_), .. } => {
                 self.advise("Set spec.strategyRef to one of them. If it is set, the clusters wait for the next run")
             }
-            // A closed window is routine, so only a hotfix is told how to pass it.
+            // A closed window is routine, so only a hotfix gets the steps to pass it.
             WaitingOn::Policy { block, hotfix: Some(hotfix), .. } if block.is_freeze() || hotfix.is_expedited => {
                 self.for_hotfix(hotfix)
             }

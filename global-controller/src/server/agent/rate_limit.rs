@@ -36,7 +36,7 @@ impl WriteKind {
             Self::Report => (Duration::from_millis(50), 4_000),
             // Allows a new member to fetch the bundles of all its rollouts.
             Self::Bundle => (Duration::from_secs(1), 200),
-            // Allows a few corrections of a receiver. People read these messages.
+            // Allows a few corrections of a receiver. Users read these messages.
             Self::TestMessage => (Duration::from_mins(5), 5),
         }
     }

@@ -70,7 +70,7 @@ async fn get_health(State(inspector): State<Inspector>) -> Result<Json<Controlle
     };
     // Empty caches would report no problem. An error of the store explains why they are empty.
     if store_error.is_none() {
-        caches.check_synced().map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+        crate::server::guard::check_synced(&caches)?;
     }
     let leader = store.leadership().borrow().leader.clone();
     let credentials = identity.credentials();

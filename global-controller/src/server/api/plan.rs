@@ -35,7 +35,7 @@ use tokio::time::timeout;
 use self::agents::AgentCheck;
 use self::payloads::PayloadReader;
 use self::planner::Planner;
-use self::resolution::{read_applied, require_synced, resolve_with};
+use self::resolution::{read_applied, resolve_with};
 use crate::analysis::{PLAN_TENANT, PartialResults, run_ready_requests};
 use crate::cache::Caches;
 use crate::cache::hub::HubRollout;
@@ -394,7 +394,7 @@ fn preview_rollout(
     bundle: Option<&ManifestBundle>,
 ) -> Result<Preview, ErrorResponse> {
     let PlanRequest { rollout: object, members: extra_members, templates, strategies, policies, diff } = request;
-    require_synced(caches)?;
+    crate::server::guard::check_synced(caches)?;
     let mut members = caches.member_facts();
     members.extend(extra_members.iter().map(|member| (member.name_any().into(), caches.facts_of(member))));
     let mut agent_check = AgentCheck::new(&object.spec, bundle);

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use axum::http::StatusCode;
 use crds::{RolloutAnalysisTemplate, RolloutStrategy};
 use kube::ResourceExt as _;
 use rollout_core::AnalysisTemplate;
@@ -10,12 +9,6 @@ use serde_json::json;
 
 use crate::cache::Caches;
 use crate::cache::hub::HubRollout;
-use crate::server::ErrorResponse;
-
-/// Fails while a preview would miss objects or records.
-pub(super) fn require_synced(caches: &Caches) -> Result<(), ErrorResponse> {
-    caches.check_synced().map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
-}
 
 /// Returns templates and strategies in the form in which the cache holds them.
 pub(super) fn read_applied(

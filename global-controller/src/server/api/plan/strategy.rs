@@ -11,7 +11,7 @@ use rollout_core::{AnalysisTemplate, FieldLimit, JsonSize, preview_strategy, str
 use serde_json::value::RawValue;
 
 use super::planner::Planner;
-use super::resolution::{read_applied, require_synced, resolve_with};
+use super::resolution::{read_applied, resolve_with};
 use crate::cache::Caches;
 use crate::cache::hub::HubRollout;
 use crate::server::ErrorResponse;
@@ -28,7 +28,7 @@ pub(super) async fn post_preview(
 ) -> Result<Json<StrategyPreview>, ErrorResponse> {
     let _permit = planner.reserve_payload_read()?;
     let caches = Arc::clone(&planner.measurer.caches);
-    require_synced(&caches)?;
+    crate::server::guard::check_synced(&caches)?;
     let (mut preview, applied) = planner.pool.run(&[], move || read_request(&caches, json.get())).await?;
     preview.is_partial = visibility != Visibility::All;
     // Each rollout is a job of its own, so that the preview of a large fleet delays no other.
