@@ -11,7 +11,6 @@ pub(crate) mod fault;
 pub(crate) mod keys;
 pub(crate) mod logging;
 pub(crate) mod metrics;
-pub(crate) mod promql;
 pub(crate) mod records;
 
 /// The timeout of one request to the hub's API server, with its retries. An overloaded one queues a request for up to 15s.

@@ -8,7 +8,7 @@ pub(crate) mod short_list;
 pub(crate) mod time;
 
 pub use diagnosis::Diagnosis;
-pub use format::named_clusters;
+pub use format::{list as format_list, named_clusters};
 pub use names::{MemberMap, MemberName, RolloutName, StageName};
 pub use run_id::{RunId, RunNumber};
 pub use short_list::{MAX_CLUSTERS_IN_STATUS, ShortList};

@@ -5,7 +5,6 @@
 //!                                                                                    └─ credentials, TLS
 //! ```
 
-mod batch;
 mod client;
 pub(super) mod queries;
 pub(super) mod sources;
@@ -13,8 +12,9 @@ pub(super) mod sources;
 use std::collections::BTreeMap;
 
 use analysis_provider::Provider;
-use crds::{QueryResult, RequestOutcome};
+use crds::QueryResult;
 use futures::future::BoxFuture;
+use gate_query::read_output;
 use prometheus_query::QueryOutput;
 
 use queries::{SourceQuery, run_queries};
@@ -38,33 +38,7 @@ impl<'q> Provider<SourceQuery<'q>> for Sources {
         Box::pin(async move {
             let outputs = run_queries(self, &distinct.values().copied().collect::<Vec<_>>()).await;
             let by_key: BTreeMap<_, QueryOutput> = distinct.into_keys().zip(outputs).collect();
-            queries.iter().filter_map(|one| Some(read_output(one, by_key.get(&key(one))?))).collect()
+            queries.iter().filter_map(|one| Some(read_output(one.query, one.source, by_key.get(&key(one))?))).collect()
         })
-    }
-}
-
-/// Returns the result of a query, given the output of its sent text.
-fn read_output(SourceQuery { query, source, .. }: &SourceQuery<'_>, output: &QueryOutput) -> QueryResult {
-    query.select_result(match output {
-        QueryOutput::Vector(series) if query.count.is_some() => RequestOutcome::count_requests(series),
-        QueryOutput::Vector(series) if query.wants_labels => {
-            QueryResult::of_labels(series.iter().map(|(labels, _)| labels.clone()))
-        }
-        QueryOutput::Scalar(_) if query.count.is_some() => RequestOutcome::missing(),
-        _ => to_query_result(source, output.clone()),
-    })
-}
-
-/// Converts a Prometheus result to a provider's result, dropping the labels.
-fn to_query_result(source: &str, result: QueryOutput) -> QueryResult {
-    match result {
-        QueryOutput::Vector(series) => QueryResult::Values(series.into_iter().map(|(_, value)| value).collect()),
-        QueryOutput::Scalar(value) => QueryResult::Values(vec![value]),
-        QueryOutput::Range(_) => QueryResult::Failed("the result is a range".to_owned()),
-        // Messages quote this after the name of a cluster, which would otherwise seem to be down.
-        QueryOutput::Failed(failure) if failure.is_outage() => {
-            QueryResult::Unavailable(format!("Prometheus source '{source}' is unavailable: {failure}"))
-        }
-        QueryOutput::Failed(failure) => QueryResult::Failed(failure.to_string()),
     }
 }

@@ -11,7 +11,6 @@ use serde::Deserialize;
 
 use super::web::WebSourceConfig;
 use super::{Problems, SourceConfig};
-use crate::common::promql;
 
 /// Upper bound of `minRequests`.
 const MAX_MIN_REQUESTS: u32 = 1_000_000_000;
@@ -119,7 +118,7 @@ fn check_origins(texts: &[String], problems: &mut Problems) -> Vec<Origin> {
 
 fn check_query(name: &str, text: Option<&str>, language: QueryLanguage, problems: &mut Problems) -> Option<Template> {
     let query = parse_field::<Template>(name, text, problems)?;
-    let problem = if language == QueryLanguage::PromQl { promql::validate_query(name, &query) } else { None };
+    let problem = if language == QueryLanguage::PromQl { gate_query::validate_query(name, &query) } else { None };
     problems.require(problem.is_none(), &format!("gates.successRate.{name}"), || {
         problem.map(|problem| format!("'{}' {}", problem.value, problem.message)).unwrap_or_default()
     });

@@ -3,7 +3,6 @@
 use crds::{Heartbeats, MemberCluster, RegisterRequest, Reports, RolloutAction, Upload};
 
 use crate::cache::hub::{HubRollout, RawObject};
-use crate::common::promql;
 use crate::server::agent::{reports, uploads};
 
 /// Parses a hub object as received from a list or watch.
@@ -21,7 +20,7 @@ pub fn parse_hub_object(input: &[u8]) {
 /// Parses a rollout's PromQL query.
 pub fn parse_query(input: &[u8]) {
     if let Ok(query) = std::str::from_utf8(input) {
-        let _ = promql::check_syntax(query);
+        let _ = gate_query::check_syntax(query);
         let _ = query.parse().map(|template| rollout_core::QueryRanges::of(&template).problem(60, 120));
     }
 }

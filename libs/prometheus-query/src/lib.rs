@@ -13,4 +13,6 @@ mod response;
 
 pub use address::{Address, AddressError};
 pub use request::{QueryRange, QueryRequest, send_query};
-pub use response::{AttemptResult, Labels, QueryFailure, QueryOutput, ServerHealth, parse_response, with_causes};
+pub use response::{
+    AttemptResult, Labels, QueryFailure, QueryOutput, RangeSeries, ServerHealth, parse_response, with_causes,
+};

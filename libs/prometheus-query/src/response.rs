@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prometheus_http_query::error::{PrometheusError, PrometheusErrorType};
-use prometheus_http_query::response::{Data, InstantVector, PromqlResult};
+use prometheus_http_query::response::{Data, InstantVector, PromqlResult, RangeVector};
 use serde::Deserialize;
 
 /// Maximum length of a server message that is retained. Callers shorten it further for display.
@@ -20,6 +20,9 @@ const QUERY_WARNING_PREFIX: &str = "PromQL warning";
 /// Labels of a series.
 pub type Labels = BTreeMap<String, String>;
 
+/// The labels of a series, and its points as (Unix seconds, value).
+pub type RangeSeries = (Labels, Vec<(f64, f64)>);
+
 /// The result of a query.
 #[derive(Clone, Debug, PartialEq)]
 pub enum QueryOutput {
@@ -27,8 +30,8 @@ pub enum QueryOutput {
     Vector(Vec<(Labels, f64)>),
     /// A single number without labels; may be NaN or infinite.
     Scalar(f64),
-    /// The first series of a range query, as (Unix seconds, value). An instant query never has this result.
-    Range(Vec<(f64, f64)>),
+    /// The series of a range query. An instant query never has this result.
+    Range(Vec<RangeSeries>),
     /// The query failed.
     Failed(QueryFailure),
 }
@@ -129,9 +132,11 @@ pub fn parse_response(status: u16, body: &[u8]) -> AttemptResult {
 }
 
 pub(crate) fn parse_range_response(status: u16, body: &[u8]) -> AttemptResult {
-    parse_envelope(status, body, |result| {
-        let samples = result.data().as_matrix().and_then(|all| all.first()).map_or(&[][..], |series| series.samples());
-        QueryOutput::Range(samples.iter().map(|sample| (sample.timestamp(), sample.value())).collect())
+    parse_envelope(status, body, |result| match result.into_inner().0 {
+        Data::Matrix(series) => QueryOutput::Range(series.into_iter().map(from_range_series).collect()),
+        Data::Vector(_) | Data::Scalar(_) => {
+            QueryOutput::Failed(QueryFailure::InvalidResponse("the result of a range query is no matrix".to_owned()))
+        }
     })
 }
 
@@ -252,6 +257,11 @@ fn from_data(result: PromqlResult) -> QueryOutput {
 fn from_series(series: InstantVector) -> (Labels, f64) {
     let (labels, sample) = series.into_inner();
     (labels.into_iter().collect(), sample.value())
+}
+
+fn from_range_series(series: RangeVector) -> RangeSeries {
+    let (labels, samples) = series.into_inner();
+    (labels.into_iter().collect(), samples.iter().map(|sample| (sample.timestamp(), sample.value())).collect())
 }
 
 fn from_error(status: u16, error: &PrometheusError) -> AttemptResult {

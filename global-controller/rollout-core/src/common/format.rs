@@ -22,7 +22,7 @@ const MAX_IMAGES_CHARS: usize = 240;
 pub(crate) const MAX_MESSAGE_CHARS: usize = 1024;
 
 /// Formats a list as "a, b and 12 more".
-pub(crate) fn list<T: AsRef<str>>(items: &[T]) -> String {
+pub fn list<T: AsRef<str>>(items: &[T]) -> String {
     list_bounded(items, MAX_NAMES)
 }
 

@@ -33,7 +33,7 @@ impl Timestamp {
 
     /// Converts Unix seconds from a query. The cast saturates, and the limits leave room for arithmetic.
     #[allow(clippy::cast_possible_truncation)]
-    pub(crate) fn from_secs_f64(seconds: f64) -> Self {
+    pub fn from_secs_f64(seconds: f64) -> Self {
         Self((seconds.clamp(0.0, 1e12) * 1000.0).round() as i64)
     }
 

@@ -4,6 +4,7 @@ pub(crate) mod conventions;
 pub(crate) mod discovery;
 pub(crate) mod labels;
 pub(crate) mod mismatch;
+pub(crate) mod pod_names;
 pub(crate) mod ranges;
 mod reads;
 pub(crate) mod template;

@@ -6,7 +6,7 @@ use crds::{
 
 use crate::common::{Diagnosis, MemberName};
 use crate::gate::baseline::Discovery;
-use crate::gate::queries::conventions::pod_group_pattern;
+use crate::gate::queries::pod_names::pod_group_pattern;
 use crate::gate::queries::template::{PlaceholderValues, UnresolvedPlaceholder};
 use crate::gate::{GateId, MAX_WORKLOADS, Metric, Query, Rule, Template, pod_name_pattern};
 use crate::model::{Inputs, MemberRecord, Run};

@@ -27,7 +27,7 @@ pub(super) fn first_requests(
     let updated = members.iter().take(end.min(1)).map(|name| ReleasedCluster {
         name: name.clone(),
         labels: inputs.members.get(name).map(|info| info.labels.clone()).unwrap_or_default(),
-        update: Some(Update { started_at: healthy_at, healthy_at }),
+        update: Some(Update { started_at: healthy_at, healthy_at, settled_at: None }),
     });
     let release = Release::in_step(run.clone(), Arc::clone(&inputs.gates), updated.collect());
     let evidence = assume_instrumentations(run, &inputs.evidence, &release.inputs_at(&Evidence::default(), inputs.now));

@@ -15,7 +15,7 @@ use crate::simulation::{Simulation, Spec, secs};
 fn judge_afterward(load: impl Fn(Pods<'_>) -> Load + Copy) -> (Judgment, i64) {
     let mut sim = Simulation::with_fleet(3, Spec::selecting("[{setWeight: 33, pause: 300}]"));
     sim.start_service(load);
-    let update = Update { started_at: sim.now, healthy_at: sim.now + secs(TICK) };
+    let update = Update { started_at: sim.now, healthy_at: sim.now + secs(TICK), settled_at: None };
     sim.agents.get_mut("m01").unwrap().live_images = Some(crate::simulation::images("v2"));
     sim.serve_ticks(1200 / TICK, load);
 

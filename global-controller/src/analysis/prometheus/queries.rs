@@ -2,26 +2,23 @@
 //! possible.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
+use gate_query::{BatchQuery, batch_size};
 use prometheus_query::{QueryFailure, QueryOutput, QueryRequest};
-use rollout_core::{MEMBER_MARK, Query};
+use rollout_core::Query;
 use tokio::time::Instant;
 
-use super::batch::BatchQuery;
 use super::client::TimeLimit;
 use super::sources::Sources;
-use crate::common::promql;
+use crate::common::fair_pool::FairPool;
 
 /// Maximum number of concurrent requests per round. Each server also has its own limit.
 const MAX_CONCURRENT_REQUESTS: usize = 64;
 /// The number of parts into which a rejected batch is split. A full one reaches single members in two steps.
 const SPLIT_PARTS: usize = 10;
-/// Maximum number of members per batched query. Larger batches make the query long for little gain.
-const MAX_BATCH_SIZE: usize = 100;
-/// Maximum length of a batched query, with room for its `by` clauses. VictoriaMetrics rejects more than 16 KiB by default.
-const MAX_BATCH_BYTES: usize = 15_000;
 
 /// A query to run against a source.
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +62,8 @@ async fn plan_requests<'a>(input: &[SourceQuery<'a>]) -> Vec<PlannedRequest<'a>>
         }
     }
     for ((_, _, marked), group) in groups {
-        requests.extend(plan_batches(marked, &group, batch_size(marked, &group)).await);
+        let size = batch_size(marked, group.iter().map(|(_, entry)| member_value(entry)));
+        requests.extend(plan_batches(marked, &group, size).await);
     }
     requests
 }
@@ -82,22 +80,17 @@ async fn plan_batches<'a>(template: &str, queries: &[IndexedQuery<'a>], size: us
     requests
 }
 
-/// Returns how many of `queries` fit in one batch. Each selector of their `template` lists all members.
-fn batch_size(template: &str, queries: &[IndexedQuery<'_>]) -> usize {
-    let longest_value = queries.iter().map(|(_, entry)| member_value(entry).len()).max().unwrap_or(0);
-    let bytes_per_member = template.matches(MEMBER_MARK).count().max(1) * (longest_value + 1);
-    (MAX_BATCH_BYTES.saturating_sub(template.len()) / bytes_per_member).clamp(1, MAX_BATCH_SIZE)
-}
-
 /// Returns one query for all of `queries`, if there are several and their `template` allows it.
 async fn build_batch(template: &str, queries: &[IndexedQuery<'_>]) -> Option<BatchQuery> {
+    // Parsing is too slow for the async runtime. A round submits one job at a time, so rollouts take turns.
+    static POOL: LazyLock<FairPool> = LazyLock::new(FairPool::default);
     if queries.len() < 2 {
         return None;
     }
     let template = template.to_owned();
     let values: Vec<String> = queries.iter().map(|(_, entry)| member_value(entry).to_owned()).collect();
     let build = move || BatchQuery::build(&template, &values.iter().map(String::as_str).collect::<Vec<_>>());
-    promql::run_parser(build).await
+    POOL.run(&[], build).await
 }
 
 /// Returns the label value that identifies the member in the query.

@@ -23,7 +23,6 @@ use tokio::time::Instant;
 
 use super::raw_object::{Finalizers, RawObject, check_spec_size, parse_object};
 use super::templates::ResolutionInputs;
-use crate::common::promql;
 
 /// A rollout on the hub.
 #[derive(Debug)]
@@ -431,7 +430,7 @@ fn analyses_of(desired: &DesiredState) -> impl Iterator<Item = (String, &Analysi
 
 fn invalid_promql(desired: &DesiredState) -> Vec<Option<DesiredState>> {
     let states = analyses_of(desired).map(|(field, analysis)| {
-        let problems = promql::validate_queries(&field, analysis);
+        let problems = gate_query::validate_queries(&field, analysis);
         (!problems.is_empty())
             .then(|| DesiredState::Invalid { problems: problems.into(), generation: desired.generation() })
     });
@@ -442,7 +441,7 @@ fn invalid_promql(desired: &DesiredState) -> Vec<Option<DesiredState>> {
 fn syntax_problems(field: &str, analysis: &Analysis, gates: &GateSettings) -> Vec<Problem> {
     let mut problems = analysis_problems(field, analysis);
     if gates.is_promql(analysis) {
-        problems.extend(promql::validate_queries(field, analysis));
+        problems.extend(gate_query::validate_queries(field, analysis));
     }
     problems
 }

@@ -184,7 +184,9 @@ impl Charts {
             let request = QueryRequest { query: &text, at_millis: end.as_millis(), range };
             let mut entry = json!({"metric": metric, "unit": unit, "period": period, "cluster": cluster, "windowSeconds": window_seconds});
             match self.sources.query_for_chart(&source, request, deadline).await {
-                QueryOutput::Range(points) => entry["points"] = json!(points),
+                QueryOutput::Range(series) => {
+                    entry["points"] = json!(series.first().map_or(&[][..], |(_, points)| points));
+                }
                 QueryOutput::Failed(failure) => {
                     entry["error"] = json!(format!("Prometheus source '{source}': {failure}"));
                 }

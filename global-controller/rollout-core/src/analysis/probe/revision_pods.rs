@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crds::{CopyOnWrite, PodGroup, RevisionPods};
 
 use crate::analysis::series::state::{PodScope, Series};
-use crate::gate::queries::conventions::pod_group_pattern;
+use crate::gate::queries::pod_names::pod_group_pattern;
 use crate::model::Inputs;
 
 /// The number of different groups up to which each keeps its own queries, which are easier to read.

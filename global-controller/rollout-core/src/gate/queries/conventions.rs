@@ -1,4 +1,4 @@
-//! The built-in queries of the default gate, and the pod names by which they select a workload (rule 26).
+//! The built-in queries of the default gate (rule 26).
 //!
 //! Scrapers and OpenTelemetry put the namespace and the pod on every series of a pod. No other label identifies
 //! a workload without extra relabeling ([ADR 20](../../../../docs/adr/0020-baseline.md)).
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::OnceLock;
 
-use crds::{MeasuredFrom, MeasuredWorkload, MetricConvention, PodGroup, RequestOutcome};
+use crds::{MeasuredFrom, MetricConvention, RequestOutcome};
 
 use super::labels::{PodLabels, quote_label, select_metric};
 use crate::gate::serde_text::as_text;
@@ -99,6 +99,17 @@ impl Instrumentation {
     /// Returns the name of the request counter.
     pub fn counter(self) -> &'static str {
         self.row().counter
+    }
+
+    /// Returns the name of the series that count requests. Those of a native histogram have no `_count`.
+    pub fn series_name(self) -> &'static str {
+        let row = self.row();
+        if self.is_native && row.counts_with_histogram() { row.histogram } else { row.counter }
+    }
+
+    /// Returns the labels under which the series have their namespace and their pod.
+    pub fn labels(self) -> PodLabels {
+        self.labels
     }
 
     /// Returns the queries for the hub's sources, or for a member's own Prometheus.
@@ -369,92 +380,9 @@ impl std::str::FromStr for Instrumentation {
 
 as_text!(Instrumentation);
 
-/// The random suffix of a generated name, from `rand.String` in Kubernetes. It has no vowels.
-const SUFFIX: &str = "[b-df-hj-np-tv-xz24-9]{5}";
-/// One character of a `pod-template-hash`, which encodes the decimal digits of a 32-bit number.
-const HASH_CHAR: &str = "[4-9bcdf]";
-/// The lengths of a hash. One in 400,000 is shorter, but allowing that would make `shop` match the pods of `shop-db`.
-const HASH_LENGTHS: [usize; 2] = [5, 10];
-/// The length at which the API server cuts `generateName`.
-const MAX_PREFIX_LENGTH: usize = 58;
-
-/// Returns a regular expression for the names of a workload's pods, or `None` if the names do not identify it.
-pub fn pod_name_pattern(MeasuredWorkload { kind, name, .. }: &MeasuredWorkload) -> Option<String> {
-    if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte)) {
-        return None;
-    }
-    let room = MAX_PREFIX_LENGTH.saturating_sub(name.len() + 1);
-    let ending = match kind.as_str() {
-        "StatefulSet" => "[0-9]+".to_owned(),
-        "DaemonSet" | "CloneSet" if room > 0 => SUFFIX.to_owned(),
-        "Deployment" | "Rollout" => replica_set_ending(room)?,
-        "KnativeService" => {
-            format!("[0-9]{{5}}-deployment-{}", replica_set_ending(room.saturating_sub("00001-deployment-".len()))?)
-        }
-        _ => return None,
-    };
-    Some(format!("{}-{ending}", name.replace('.', "[.]")))
-}
-
-/// Like [`pod_name_pattern`], for some pods of the workload. An agent has reported the group, so its IDs are checked.
-pub(crate) fn pod_group_pattern(workload: &MeasuredWorkload, group: &PodGroup) -> Option<String> {
-    pod_name_pattern(workload)?;
-    let room = MAX_PREFIX_LENGTH.saturating_sub(workload.name.len() + 1);
-    let mut endings = Vec::new();
-    for id in group.ids.iter().take(PodGroup::MAX_IDS) {
-        if id.len() > HASH_LENGTHS[1] || !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-            return None;
-        }
-        let prefix = format!("{id}-");
-        endings.push(if workload.kind == "StatefulSet" { id.clone() } else { format!("{prefix:.room$}{SUFFIX}") });
-    }
-    Some(format!("{}-({})", workload.name.replace('.', "[.]"), endings.join("|")))
-}
-
-/// Returns the pattern of the hash and the suffix, if `room` characters are left for the hash and its hyphen.
-fn replica_set_ending(room: usize) -> Option<String> {
-    let [shortest, longest] = HASH_LENGTHS;
-    let whole = format!("{HASH_CHAR}{{{shortest},{longest}}}-");
-    match room {
-        0 => None,
-        _ if room > longest => Some(format!("{whole}{SUFFIX}")),
-        _ => Some(format!("({whole}|{HASH_CHAR}{{{room}}}){SUFFIX}")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn group_pattern(kind: &str, name: &str, ids: &[&str]) -> Option<String> {
-        let workload = MeasuredWorkload { kind: kind.into(), namespace: "shop".into(), name: name.into() };
-        pod_group_pattern(&workload, &PodGroup { count: 1, ids: ids.iter().map(ToString::to_string).collect() })
-    }
-
-    #[test]
-    fn rule_90_pod_group_is_selected_by_hashes_or_ordinals() {
-        let expected = format!("a[.]b-(5d4f8-{SUFFIX}|66b7c-{SUFFIX})");
-        assert_eq!(group_pattern("Deployment", "a.b", &["5d4f8", "66b7c"]), Some(expected));
-        assert_eq!(group_pattern("StatefulSet", "db", &["9", "10"]).as_deref(), Some("db-(9|10)"));
-    }
-
-    #[test]
-    fn rule_90_long_name_cuts_the_hash_of_a_pod_group() {
-        for (length, kept) in [(46, Some("5d4f866b7c-")), (47, Some("5d4f866b7c")), (52, Some("5d4f8")), (57, None)] {
-            let name = "a".repeat(length);
-            let expected = kept.map(|kept| format!("{name}-({kept}{SUFFIX})"));
-            assert_eq!(group_pattern("Deployment", &name, &["5d4f866b7c"]), expected);
-        }
-    }
-
-    #[test]
-    fn rule_90_reported_id_cannot_inject_a_query() {
-        for id in [".*", "a|b", "\"} or up{", "a\\", "a\n", "5d4f866b7c4"] {
-            for kind in ["Deployment", "StatefulSet"] {
-                assert_eq!(group_pattern(kind, "shop", &["4", id]), None, "{id}");
-            }
-        }
-    }
 
     #[test]
     fn every_instrumentation_has_its_own_text() {

@@ -53,7 +53,8 @@ pub enum PodLabels {
 }
 
 impl PodLabels {
-    pub(super) const ALL: [Self; 4] = [Self::Configured, Self::Translated, Self::Dotted, Self::Kubernetes];
+    /// All pairs.
+    pub const ALL: [Self; 4] = [Self::Configured, Self::Translated, Self::Dotted, Self::Kubernetes];
 
     /// Returns the namespace label and the pod label as a built-in template writes them.
     pub(super) fn in_template(self) -> [&'static str; 2] {
@@ -63,6 +64,14 @@ impl PodLabels {
             Self::Dotted => [r#""k8s.namespace.name""#, r#""k8s.pod.name""#],
             Self::Kubernetes => ["kubernetes_namespace", "kubernetes_pod_name"],
         }
+    }
+
+    /// Returns the names of the namespace label and the pod label in a source, without quotes.
+    pub fn names(self, source: &SourceLabels) -> [&str; 2] {
+        if self == Self::Configured {
+            return [&source.namespace, &source.pod];
+        }
+        self.in_template().map(|name| name.trim_matches('"'))
     }
 
     /// Returns the name of the pod label, unless the source sets it.
@@ -81,7 +90,7 @@ pub fn quote_label(name: &str) -> Cow<'_, str> {
 }
 
 /// Returns the selector of a metric. Every version of Prometheus accepts a dotted name as the value of `__name__`.
-pub(super) fn select_metric(name: &str, matchers: &str) -> String {
+pub fn select_metric(name: &str, matchers: &str) -> String {
     if name.contains('.') {
         let comma = if matchers.is_empty() { "" } else { "," };
         return format!(r#"{{__name__="{name}"{comma}{matchers}}}"#);

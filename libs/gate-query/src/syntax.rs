@@ -2,14 +2,11 @@
 
 use std::panic::catch_unwind;
 use std::str::Chars;
-use std::sync::LazyLock;
 
 use promql_parser::parser;
 use promql_parser::util::unquote_string;
 use regex::RegexBuilder;
 use rollout_core::{Analysis, Problem, ProblemScope, Template};
-
-use super::fair_pool::FairPool;
 
 /// Maximum number of characters outside strings and comments. Each adds at most one level to the syntax tree, which is
 /// walked and dropped recursively. A stack overflow aborts the process and cannot be caught.
@@ -19,20 +16,13 @@ const MAX_REGEX_BYTES: usize = 256 * 1024;
 /// Maximum length of a quoted query, which leaves room for the advice in a status message.
 const MAX_QUOTED_CHARS: usize = 200;
 
-/// Runs a job that parses queries off the async runtime, because parsing compiles their regular expressions. A
-/// measurement round submits one job at a time, so rollouts take turns.
-pub(crate) async fn run_parser<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
-    static POOL: LazyLock<FairPool> = LazyLock::new(FairPool::default);
-    POOL.run(&[], job).await
-}
-
 /// Returns the problems that the analysis at `field` has if its queries are PromQL. The core crate does not parse PromQL.
-pub(crate) fn validate_queries(field: &str, analysis: &Analysis) -> Vec<Problem> {
+pub fn validate_queries(field: &str, analysis: &Analysis) -> Vec<Problem> {
     analysis.queries(field).into_iter().filter_map(|(field, query)| validate_query(&field, query)).collect()
 }
 
 /// Returns the problem with one query, rendered for a sample member.
-pub(crate) fn validate_query(field: &str, query: &Template) -> Option<Problem> {
+pub fn validate_query(field: &str, query: &Template) -> Option<Problem> {
     let error = check_syntax(&query.render_example()).err()?;
     let message = format!(
         "must be PromQL: {error}; for MetricsQL or newer syntax, set queryLanguage in the analysis or the source"
@@ -42,7 +32,7 @@ pub(crate) fn validate_query(field: &str, query: &Template) -> Option<Problem> {
 }
 
 /// Parses a query with bounded memory and stack. The error describes why the query is invalid.
-pub(crate) fn check_syntax(query: &str) -> Result<(), String> {
+pub fn check_syntax(query: &str) -> Result<(), String> {
     let chars = count_code_chars(query);
     if chars > MAX_CODE_CHARS {
         return Err(format!("the query has {chars} characters outside of strings, maximum {MAX_CODE_CHARS}"));

@@ -17,7 +17,12 @@ use promql_parser::parser::{
 };
 use rollout_core::MEMBER_MARK;
 
-use crate::common::promql;
+use crate::syntax;
+
+/// Maximum length of a query, with room for the `by` clauses of a batch. VictoriaMetrics rejects more than 16 KiB by default.
+pub const MAX_QUERY_BYTES: usize = 15_000;
+/// Maximum number of members per batched query. Larger batches make the query long for little gain.
+const MAX_BATCH_SIZE: usize = 100;
 
 /// Functions that map each input series to one output series with the same labels, independently of other series.
 /// `histogram_quantile` does so per histogram.
@@ -66,7 +71,7 @@ const AGGREGATES: [&str; 9] = ["avg", "count", "group", "max", "min", "quantile"
 
 /// A query for several members.
 #[derive(Debug, PartialEq)]
-pub(super) struct BatchQuery {
+pub struct BatchQuery {
     /// The rewritten query.
     pub query: String,
     /// The label that identifies the member of a series.
@@ -80,11 +85,11 @@ pub(super) struct BatchQuery {
 impl BatchQuery {
     /// Rewrites `query_template`, which contains [`MEMBER_MARK`] in place of the member, to cover all the given label
     /// values. Returns `None` if the query must run once per member.
-    pub(super) fn build(query_template: &str, values: &[&str]) -> Option<Self> {
+    pub fn build(query_template: &str, values: &[&str]) -> Option<Self> {
         let mut regexes = Regexes(vec![format!("\"{}\"", values_regex(values)?)]);
         let template = regexes.extract(query_template)?;
         // A source's language can change during a run, so validation may not have bounded this query.
-        promql::check_syntax(&template).ok()?;
+        syntax::check_syntax(&template).ok()?;
         let (expression, fallback) = split_fallback(parser::parse(&template).ok()?);
         let mut rewriter = Rewriter { member_label: None };
         let (rewritten, shape) = rewriter.rewrite_expression(expression)?;
@@ -103,8 +108,8 @@ impl BatchQuery {
     }
 
     /// Splits the result by the member label and removes that label. Members without series have no entry.
-    pub(super) fn split_by_member(&self, series: Vec<(Labels, f64)>) -> BTreeMap<String, Vec<(Labels, f64)>> {
-        let mut parts: BTreeMap<String, Vec<(Labels, f64)>> = BTreeMap::new();
+    pub fn split_by_member<T>(&self, series: Vec<(Labels, T)>) -> BTreeMap<String, Vec<(Labels, T)>> {
+        let mut parts: BTreeMap<String, Vec<(Labels, T)>> = BTreeMap::new();
         for (mut labels, value) in series {
             if let Some(member) = self.take_member(&mut labels) {
                 parts.entry(member).or_default().push((labels, value));
@@ -132,9 +137,16 @@ impl BatchQuery {
     }
 
     /// Returns the result for a member without series.
-    pub(super) fn empty_result(&self) -> Vec<(Labels, f64)> {
+    pub fn empty_result(&self) -> Vec<(Labels, f64)> {
         self.fallback.map(|number| (Labels::new(), number)).into_iter().collect()
     }
+}
+
+/// Returns how many members fit in one batch, if they have these label values. Each selector of the template lists all of them.
+pub fn batch_size<'v>(query_template: &str, values: impl Iterator<Item = &'v str>) -> usize {
+    let longest_value = values.map(str::len).max().unwrap_or(0);
+    let bytes_per_member = query_template.matches(MEMBER_MARK).count().max(1) * (longest_value + 1);
+    (MAX_QUERY_BYTES.saturating_sub(query_template.len()) / bytes_per_member).clamp(1, MAX_BATCH_SIZE)
 }
 
 /// Returns the one of `names` that equals `wanted` in any case, or `None` if several do.
@@ -161,12 +173,12 @@ impl Regexes {
             self.0.push(regex.to_owned());
             Ok(format!("\"{}\"", self.0.len() - 1))
         };
-        promql::replace_regexes(query, to_index).ok()
+        syntax::replace_regexes(query, to_index).ok()
     }
 
     fn restore(&self, query: &str) -> Option<String> {
         let find = |index: &str| self.0.get(index.trim_matches('"').parse::<usize>().ok()?).cloned();
-        promql::replace_regexes(query, |index| find(index).ok_or(())).ok()
+        syntax::replace_regexes(query, |index| find(index).ok_or(())).ok()
     }
 }
 
@@ -442,7 +454,7 @@ mod tests {
         let template = template.count().map_or(template, |count| &count.by_outcome);
         let text = template.as_str().replace("{{cluster}}", MEMBER_MARK).replace("{{namespace}}", "shop");
         let text = text.replace("{{pods}}", "shop-[0-9]+").replace("{{window}}", "120s");
-        assert!(query(&text).is_some(), "{text}: syntax check returned {:?}", promql::check_syntax(&text));
+        assert!(query(&text).is_some(), "{text}: syntax check returned {:?}", syntax::check_syntax(&text));
     }
 
     #[test]
