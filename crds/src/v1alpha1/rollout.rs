@@ -306,7 +306,7 @@ pub struct RolloutStrategySpec {
 }
 
 /// The order in which selected clusters are updated, and the concurrency limit per failure domain. Clusters in
-/// targetClusters always come first, in the listed order.
+/// targetClusters always come first, in the listed order. Within one step, a cluster that reports sooner can go first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.priorityLabel) || has(self.spreadBy)").message("at least one of priorityLabel or spreadBy is required").reason(Reason::FieldValueRequired))]

@@ -96,14 +96,14 @@ impl<'a> Example<'a> {
         }
         self.rule_30_failed_first_release_is_not_reported_as_rolled_back(tool).await;
         self.fix_succeeds(tool).await;
-        self.rule_22_recreated_objects_converge_after_a_rollback(tool).await;
+        let failed = self.rule_22_recreated_objects_converge_after_a_rollback(tool).await;
         self.rule_35_new_clusters_converge_after_a_rollback(tool).await;
         self.rule_22_recreated_objects_converge_during_a_run(tool).await;
         // A watch fails if its Deployment is deleted, so nothing was pruned.
         for (member, watch) in watches {
             let expected: &[&str] = match member.as_str() {
                 MARS => &[V1, V2, V3, BAD],
-                EAST => &[V1, V2, BAD],
+                name if name == EAST || name == failed => &[V1, V2, BAD],
                 _ => &[V1, V2],
             };
             assert_eq!(watch.stop().unwrap(), expected.iter().map(ToString::to_string).collect::<BTreeSet<_>>());
@@ -131,16 +131,21 @@ impl<'a> Example<'a> {
         self.recreate(tool, WEST, (GOOD, V2)).await;
     }
 
-    /// One cluster is updated at a time, so the bad release only observes [`WEST`].
-    async fn rule_22_recreated_objects_converge_after_a_rollback(&self, tool: &impl GitOpsTool) {
+    /// One cluster is updated at a time, so the bad release only observes the other. Both are in one wave, in which the
+    /// first to report goes first (rule 12). Returns that cluster.
+    async fn rule_22_recreated_objects_converge_after_a_rollback(&self, tool: &impl GitOpsTool) -> &'static str {
         self.release(tool, "bad-2", json!({"setWeight": 100})).await;
-        wait_for_image(self.playground, EAST, BAD).await;
-        self.recreate(tool, WEST, (GOOD, V2)).await;
+        let (failed, observed) = tokio::select! {
+            () = wait_for_image(self.playground, EAST, BAD) => (EAST, WEST),
+            () = wait_for_image(self.playground, WEST, BAD) => (WEST, EAST),
+        };
+        self.recreate(tool, observed, (GOOD, V2)).await;
         let status = wait_for_phase(self.playground, ROLLOUT, Phase::RolledBack).await;
         assert_eq!(status.counts.failed, 1);
         assert_eq!(members_with(self.playground, V2).await, [EAST, WEST]);
         tool.wait_for_health("Degraded").await;
         tokio::join!(self.recreate(tool, EAST, (GOOD, V2)), self.recreate(tool, WEST, (GOOD, V2)));
+        failed
     }
 
     async fn rule_35_new_clusters_converge_after_a_rollback(&self, tool: &impl GitOpsTool) {
