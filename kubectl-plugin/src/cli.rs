@@ -140,7 +140,7 @@ mod tests {
             assert!(error.contains("--reason"), "{error}");
             assert!(parse(&format!("kubectl-clusterrollout {verb} checkout --reason bad")).is_ok());
         }
-        assert!(parse("kubectl-clusterrollout retry checkout --catch-up --reason repaired").is_ok());
+        assert!(parse("kubectl-clusterrollout retry checkout --revision v1 --reason repaired --catch-up").is_ok());
         assert!(parse("kubectl-clusterrollout approve checkout --step 1").is_ok());
     }
 

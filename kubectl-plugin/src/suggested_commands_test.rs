@@ -175,7 +175,7 @@ fn rule_99_every_command_with_a_value_is_built_by_the_macro() {
 #[test]
 fn every_command_in_a_message_exists() {
     let text = read_sources(|path| ["rs", "js", "html", "yaml", "txt"].contains(&path.rsplit('.').next().unwrap()));
-    for expected in ["clusterrollout accept-hub NAME", "clusterrollout freeze --list`", "explain {{"] {
+    for expected in ["clusterrollout accept-hub {rollout}", "clusterrollout freeze --list`", "explain {{"] {
         assert!(text.contains(expected), "the sources lack \"{expected}\"");
     }
     assert_eq!(find_invalid_plugin_commands(&text), BTreeSet::new());

@@ -202,6 +202,28 @@ impl ActionKind {
             Self::AcceptHub => "accept-hub",
         }
     }
+
+    /// Returns the plugin's subcommand for the action.
+    pub fn subcommand(self) -> &'static str {
+        if self == Self::Rollback { "rollback" } else { self.verb() }
+    }
+
+    /// Returns the command to suggest for an action that requires a reason.
+    ///
+    /// `revision` is the short hash. Pass it whenever it is known: a command without one acts on whichever revision is current
+    /// when it is run, which may be a hotfix.
+    pub fn format_command(self, rollout: &str, revision: Option<&str>) -> String {
+        let verb = self.subcommand();
+        let Some(revision) = revision else {
+            return crate::command!("kubectl clusterrollout {verb} {rollout} --reason REASON", verb, rollout);
+        };
+        crate::command!(
+            "kubectl clusterrollout {verb} {rollout} --revision {revision} --reason REASON",
+            verb,
+            rollout,
+            revision
+        )
+    }
 }
 
 /// The observed state of an action.

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args, ValueEnum};
 use crds::config_changes::ConfigChanges;
 use crds::{
-    ClusterScopeRollout, ClusterScopeRolloutSpec, Manifest, ObjectChange, ObjectDiff, ObjectRef, Phase,
+    ActionKind, ClusterScopeRollout, ClusterScopeRolloutSpec, Manifest, ObjectChange, ObjectDiff, ObjectRef, Phase,
     RolloutStrategy, Variant, Workload,
 };
 use kube::{Api, ResourceExt as _};
@@ -179,7 +179,7 @@ fn format_warnings(old: &ClusterScopeRollout, new: &ClusterScopeRollout) -> Stri
         warnings.push(format!(
             "Warning: revision {} is quarantined, so applying it rolls nothing out. Change the payload, or apply it and \
              run: {}\n",
-            format_revision(&status, &revision), crds::command!("kubectl clusterrollout retry {name} --reason REASON", name)));
+            format_revision(&status, &revision), ActionKind::Retry.format_command(&name, Some(revision.short()))));
     }
     let is_complete = status.phase == Some(Phase::Succeeded) && status.counts.healthy == status.counts.total;
     if !is_complete || status.accepted_revision != spec_revision(old) {
@@ -199,7 +199,8 @@ fn format_warnings(old: &ClusterScopeRollout, new: &ClusterScopeRollout) -> Stri
 fn format_image_hold(old: &ClusterScopeRollout, new: &ClusterScopeRollout, manifests: &[Manifest]) -> Option<String> {
     let status = old.status.as_ref()?;
     let payload = crds::Payload::from_spec(&new.spec)?;
-    if status.quarantined_revisions.contains(&crds::Revision::of(&payload)) {
+    let revision = crds::Revision::of(&payload);
+    if status.quarantined_revisions.contains(&revision) {
         return None;
     }
     let delivered = manifests.iter().filter(|manifest| !manifest.is_excluded_hook());
@@ -213,7 +214,7 @@ fn format_image_hold(old: &ClusterScopeRollout, new: &ClusterScopeRollout, manif
         "\nWarning: this revision would be held, because a user rolled back image {}. Replace the image, or apply the \
          revision and run: {}\n",
         Vec::from_iter(images).join(", "),
-        crds::command!("kubectl clusterrollout resume {name} --reason REASON", name = old.name_any())
+        ActionKind::Resume.format_command(&old.name_any(), Some(revision.short()))
     ))
 }
 

@@ -6,7 +6,9 @@ use std::fmt::Write as _;
 use anyhow::Result;
 use clap::Args;
 use clap_complete::engine::ArgValueCandidates;
-use crds::{ActionKind, ClusterScopeRollout, ClusterScopeRolloutStatus, NextStep, Phase, Reason, WaitingOnStatus};
+use crds::{
+    ActionKind, ClusterScopeRollout, ClusterScopeRolloutStatus, NextStep, Phase, Reason, Revision, WaitingOnStatus,
+};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use rollout_client::revision::{find_info, format_revision};
@@ -265,7 +267,7 @@ fn abort_steps(name: &str, status: &ClusterScopeRolloutStatus) -> Vec<NextStep> 
         };
         steps.push(command_step(
             description.into(),
-            crds::command!("kubectl clusterrollout abort {name} --reason REASON", name),
+            ActionKind::Abort.format_command(name, status.revision.as_ref().map(Revision::short)),
         ));
     }
     steps
@@ -294,7 +296,7 @@ fn optional_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutSta
         );
     }
     if status.available_actions.contains(&ActionKind::Retry) && is_retry_optional(status) {
-        let command = crds::command!("kubectl clusterrollout retry {name} --reason REASON", name);
+        let command = ActionKind::Retry.format_command(&name, status.revision.as_ref().map(Revision::short));
         steps.push(command_step("Continue with the current strategy and analysis templates".into(), command));
     }
     let expeditable = runs_with_action(status, ActionKind::Expedite);
@@ -306,12 +308,7 @@ fn optional_steps(rollout: &ClusterScopeRollout, status: &ClusterScopeRolloutSta
     if let Some(queued) = &status.queued_revision
         && status.actions_of(queued).contains(&ActionKind::Expedite)
     {
-        let revision = queued.short();
-        let command = crds::command!(
-            "kubectl clusterrollout expedite {name} --revision {revision} --reason REASON",
-            name,
-            revision
-        );
+        let command = ActionKind::Expedite.format_command(&name, Some(queued.short()));
         steps.push(command_step("Skip the queue, pauses and soaks".into(), command));
     }
     if let Some(accepted) = &status.rollback
@@ -399,9 +396,9 @@ mod tests {
     fn evidence_and_commands_appear_once_and_queries_on_request() {
         let evidence =
             "metric success-rate has no data: no requests to Deployment backend/cart found on cluster prod-eu";
-        let abort = "kubectl clusterrollout abort r --reason REASON";
+        let abort = "kubectl clusterrollout abort r --revision b --reason REASON";
         let status = json!({
-            "phase": "Holding", "run": 1, "availableActions": ["Abort"],
+            "phase": "Holding", "run": 1, "revision": "b", "availableActions": ["Abort"],
             "waitingOn": {"reason": "GateNoData", "message": format!("Gate has no data after the pause: {evidence}."),
                           "queries": ["sum(up)"], "nextSteps": [{"description": "word ".repeat(18), "command": abort}]},
             "gate": {"message": evidence, "queries": ["sum(up)"]},

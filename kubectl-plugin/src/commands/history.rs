@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use clap::Args;
 use clap_complete::engine::ArgValueCandidates;
-use crds::{Content, FullPayload, RolloutHistory, RunOutcome, RunSummary};
+use crds::{ActionKind, Content, FullPayload, RolloutHistory, RunOutcome, RunSummary};
 use jiff::Timestamp;
 use rollout_client::HubClient;
 use rollout_client::revision::version_in_history;
@@ -131,17 +131,13 @@ pub(crate) async fn undo(hub: &HubClient, connection: &Connection, arguments: &U
     if running_ahead_of_spec(&rollout, &history) == Some(revision) {
         println!(
             "Only the newest revision is reverted, and the run of {label} continues. To roll that run back, run: {}",
-            crds::command!(
-                "kubectl clusterrollout abort {name} --revision {revision} --reason REASON",
-                name,
-                revision = revision.short()
-            )
+            ActionKind::Abort.format_command(name, Some(revision.short()))
         );
     }
     if history.quarantined_revisions.contains(revision) {
         println!(
             "The revision is quarantined. To roll it out, run: {}",
-            crds::command!("kubectl clusterrollout retry {name} --reason REASON", name)
+            ActionKind::Retry.format_command(name, Some(revision.short()))
         );
     }
     Ok(())

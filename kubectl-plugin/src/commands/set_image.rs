@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail, ensure};
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCandidates;
-use crds::{COMMIT_ANNOTATION, ClusterScopeRollout, VERSION_ANNOTATION};
+use crds::{ActionKind, COMMIT_ANNOTATION, ClusterScopeRollout, VERSION_ANNOTATION};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_client::revision::spec_revision;
@@ -90,12 +90,12 @@ pub(crate) async fn run(hub: &HubClient, arguments: &SetImageArguments) -> Resul
     if awaits_retry && status.revision.as_ref() == Some(&revision) {
         println!(
             "This revision was rolled back. To try again, run: {}",
-            crds::command!("kubectl clusterrollout retry {name} --reason REASON", name)
+            ActionKind::Retry.format_command(name, Some(revision.short()))
         );
     } else if status.quarantined_revisions.contains(&revision) {
         println!(
             "This revision is quarantined. To roll it out, run: {}",
-            crds::command!("kubectl clusterrollout retry {name} --reason REASON", name)
+            ActionKind::Retry.format_command(name, Some(revision.short()))
         );
     } else {
         println!(

@@ -1,18 +1,19 @@
 //! Creates a `RolloutAction` as the user and waits for the controller to report its outcome.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::{
-    ActionKind, ActionOutcome, ActionTarget, ClusterScopeRollout, ClusterScopeRolloutStatus, Revision, RolloutAction,
-    RolloutActionSpec, RolloutActionStatus, RunStatus, Scopes,
+    ActionKind, ActionOutcome, ActionTarget, ClusterScopeRollout, ClusterScopeRolloutStatus, Reason, Revision,
+    RolloutAction, RolloutActionSpec, RolloutActionStatus, RunStatus, Scopes,
 };
 use kube::ResourceExt as _;
 use kube::api::PostParams;
 use kube::runtime::wait::await_condition;
 
 use crate::revision::{format_revision, resolve, resolve_reviewed, spec_revision};
-use crate::run::{self, format_step, subcommand};
+use crate::run::{self, format_step};
 use crate::spec::fetch_observed;
 use crate::{FIELD_MANAGER, HubClient, rollback, with_timeout};
 
@@ -103,14 +104,23 @@ impl ActionRequest<'_> {
         if resumes_first_run || matches!(self, Self::Expedite { .. } | Self::Retry { .. }) {
             candidates.extend(spec_revision(rollout));
         }
-        if let Some(revision) = revision.filter(|revision| candidates.contains(revision)) {
-            return Ok(Some(revision));
+        if matches!(self, Self::Retry { .. }) {
+            candidates.extend(status.accepted_revision.clone());
         }
-        candidates.dedup();
+        if revision.as_ref().is_some_and(|revision| candidates.contains(revision)) {
+            return Ok(revision);
+        }
+        // A revision that waits for `resume` has no run yet, so the action is for the latest run.
+        let is_held = status.waiting_on.as_ref().is_some_and(|one| one.reason == Reason::EarlierRevisionRejected);
+        if matches!(self, Self::Resume { .. }) && is_held && revision.is_some() && revision == spec_revision(rollout) {
+            return Ok(None);
+        }
+        let mut seen = BTreeSet::new();
+        candidates.retain(|revision| seen.insert(revision.clone()));
         let names: Vec<String> = candidates.iter().map(|revision| format_revision(status, revision)).collect();
         bail!(
             "cannot {} revision {text}: rollout {} is at {}",
-            subcommand(self.kind()),
+            self.kind().subcommand(),
             rollout.name_any(),
             names.join(", ")
         )
@@ -250,7 +260,7 @@ pub async fn submit_action(hub: &HubClient, mut spec: RolloutActionSpec, reason:
     spec.user = hub.username().await?;
     let mut object = RolloutAction::new("", spec);
     object.metadata.name = None;
-    object.metadata.generate_name = Some(format!("{}-{}-", object.spec.rollout.name, subcommand(object.spec.action)));
+    object.metadata.generate_name = Some(format!("{}-{}-", object.spec.rollout.name, object.spec.action.subcommand()));
     let parameters = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
     with_timeout(hub.actions().create(&parameters, &object)).await
 }
@@ -295,7 +305,7 @@ pub fn format_outcome(action: &RolloutAction, version: &str) -> String {
         _ => format!(", run {}, {}", spec.run, format_step(&spec.stage, spec.step)),
     };
     let revision = spec.revision.with_version(version);
-    let subject = format!("{} {} {revision}{position}", subcommand(spec.action), spec.rollout.name);
+    let subject = format!("{} {} {revision}{position}", spec.action.subcommand(), spec.rollout.name);
     match outcome(action) {
         (ActionOutcome::Applied, message) => format!("{subject}: applied: {message}"),
         (ActionOutcome::Rejected, message) => format!("{subject}: rejected: {message}"),
@@ -433,6 +443,27 @@ mod tests {
         let revision = Some(desired.as_str());
         for request in [ActionRequest::Retry { catch_up: false, revision }, ActionRequest::Resume { revision }] {
             assert_eq!(request.to_spec(&rollout, Some(0)).unwrap().revision, desired);
+        }
+    }
+
+    #[test]
+    fn rule_44_suggested_command_acts_only_on_the_revision_that_it_names() {
+        let status = json!({"run": 2, "revision": "bbbbbbbb", "acceptedRevision": "aaaaaaaa",
+                            "quarantinedRevisions": ["cccccccc"],
+                            "waitingOn": {"reason": "EarlierRevisionRejected", "message": ""}});
+        let rollout = rollout(&status);
+        let held = spec_revision(&rollout).unwrap();
+        let catch_up = ActionRequest::Retry { catch_up: true, revision: Some("aaaaaaa") };
+        assert_eq!(target(catch_up, &rollout, None), "2  aaaaaaaa");
+        assert_eq!(target(ActionRequest::Resume { revision: Some(held.short()) }, &rollout, None), "2  bbbbbbbb");
+        for revision in [Some("ccccccc"), Some("ddddddd")] {
+            for request in [
+                ActionRequest::Abort { revision },
+                ActionRequest::Retry { catch_up: false, revision },
+                ActionRequest::Resume { revision },
+            ] {
+                assert!(request.to_spec(&rollout, None).is_err(), "{request:?}");
+            }
         }
     }
 

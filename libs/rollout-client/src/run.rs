@@ -79,25 +79,14 @@ pub(crate) fn format_choices<'a>(name: &str, action: ActionKind, runs: impl Iter
 
 /// Returns the command that applies an action to a run.
 pub fn format_command(name: &str, action: ActionKind, run: &RunStatus) -> String {
-    let verb = subcommand(action);
     let revision = run.revision.short();
     if action != ActionKind::Approve {
-        return crds::command!(
-            "kubectl clusterrollout {verb} {name} --revision {revision} --reason REASON",
-            verb,
-            name,
-            revision
-        );
+        return action.format_command(name, Some(revision));
     }
     let stage =
         if run.stage.is_empty() { String::new() } else { crds::command!(" --stage {stage}", stage = run.stage) };
     let step = crds::command!(" --step {step} --revision {revision}", step = run.step, revision);
     crds::command!("kubectl clusterrollout approve {name}", name) + &stage + &step
-}
-
-/// Returns the plugin's subcommand for an action.
-pub(crate) fn subcommand(action: ActionKind) -> &'static str {
-    if action == ActionKind::Rollback { "rollback" } else { action.verb() }
 }
 
 /// Describes a run, for example "v2 (ccaf0e5), run 3, stage prod, step 2".

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use crds::{
-    ClusterScopeRollout, Content, FullPayload, OnNewRevision, Payload, Phase, Revision, RolloutHistory, RunOutcome,
-    RunSummary,
+    ActionKind, ClusterScopeRollout, Content, FullPayload, OnNewRevision, Payload, Phase, Revision, RolloutHistory,
+    RunOutcome, RunSummary,
 };
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ pub async fn write_payload(hub: &HubClient, rollout: ClusterScopeRollout, payloa
         let name = rollout.name_any();
         bail!(
             "cannot undo rollout {name}: {revert}. Revert the commit instead. To take a revision back at once, run: {}",
-            crds::command!("kubectl clusterrollout rollback {name} --reason REASON", name)
+            ActionKind::Rollback.format_command(&name, spec_revision(&rollout).as_ref().map(Revision::short))
         );
     }
     write_spec(hub, rollout, |current| patch(current, payload)).await
@@ -56,7 +56,7 @@ pub fn select_revision<'a>(
     if history.quarantined_revisions.contains(revision) && !allow_quarantined {
         bail!(
             "revision {label} was rolled back and is quarantined. To roll it out anyway, add --quarantined and then run: {}",
-            crds::command!("kubectl clusterrollout retry {name} --reason REASON", name)
+            ActionKind::Retry.format_command(&name, Some(revision.short()))
         );
     }
     let payload = history.payloads.get(revision);
@@ -259,7 +259,8 @@ mod tests {
     #[test]
     fn rule_29_quarantined_revision_error_suggests_a_retry() {
         let error = undo_target(4, Some(revision_of(3).as_str()), false).unwrap_err();
-        assert!(error.contains("kubectl clusterrollout retry checkout --reason REASON"), "{error}");
+        let retry = format!("kubectl clusterrollout retry checkout --revision {} --reason", revision_of(3).short());
+        assert!(error.contains(&retry), "{error}");
         assert_eq!(undo_target(4, Some(revision_of(3).as_str()), true), Ok(revision_of(3)));
     }
 

@@ -4,6 +4,7 @@ use crds::{ActionKind, WaitingOnStatus};
 
 use crate::holds::check_gate;
 use crate::model::Run;
+use crate::planning::next_run::queued_revision;
 use crate::progress::view::RolloutView;
 use crate::waiting::{CommandTarget, Impact, UserImpact, WaitingOn};
 
@@ -16,11 +17,9 @@ pub(super) fn describe_wait(
     actions: &[ActionKind],
 ) -> WaitingOnStatus {
     let state = view.state;
-    // If v2 and v3 are both in progress, a suggested command must say which one it is for.
-    let has_earlier_runs = state.active_runs().any(|run| run.number < state.header.runs_started);
-    let revision = has_earlier_runs.then_some(&run.revision);
+    let queued = queued_revision(state, view.inputs);
     let impact = Impact::of(waiting, find_hidden_hold(view, waiting, run), run, state);
-    let target = CommandTarget { rollout: &state.header.name, revision, actions };
+    let target = CommandTarget { rollout: &state.header.name, revision: Some(&run.revision), queued, actions };
     waiting.status_for(target, impact.as_ref(), view.inputs)
 }
 

@@ -1,6 +1,6 @@
 //! Decides what a user can do about each waiting reason. Every hold has a step that leads forward.
 
-use crds::ActionKind::{Abort, Resume, Retry};
+use crds::ActionKind::{Abort, Expedite, Resume, Retry, Rollback};
 use crds::{ActionKind, NextStep, ReportOutcome, Revision, Verdict};
 
 use super::{Impact, WaitingOn};
@@ -25,8 +25,10 @@ const WITHOUT_REQUESTS: &str =
 #[derive(Clone, Copy)]
 pub(crate) struct CommandTarget<'a> {
     pub rollout: &'a RolloutName,
-    /// The revision of the run, if a command must choose among several runs.
+    /// The revision of the run, if there is one.
     pub revision: Option<&'a Revision>,
+    /// The revision that is queued behind the run.
+    pub queued: Option<&'a Revision>,
     /// The actions that the run allows now.
     pub actions: &'a [ActionKind],
 }
@@ -34,7 +36,7 @@ pub(crate) struct CommandTarget<'a> {
 impl<'a> CommandTarget<'a> {
     /// Returns the target for a text that is read later, when other actions may be available.
     pub fn of(rollout: &'a RolloutName) -> Self {
-        Self { rollout, revision: None, actions: &ActionKind::ALL }
+        Self { rollout, revision: None, queued: None, actions: &ActionKind::ALL }
     }
 }
 
@@ -74,29 +76,27 @@ impl Steps<'_> {
         self
     }
 
-    /// Adds an action on the rollout, whose name replaces `NAME`. The plugin's tests parse each `command` literal.
-    fn rollout_action(self, purpose: &str, command: &str) -> Self {
-        let command = command.replace(" NAME", &crds::command!(" {rollout}", rollout = self.target.rollout));
+    /// Adds an action on the revision with this short hash.
+    fn revision_action(self, purpose: &str, action: ActionKind, revision: Option<&str>) -> Self {
+        let command = action.format_command(self.target.rollout.as_str(), revision);
         self.command(purpose, &command)
+    }
+
+    /// Adds the action on the run that ends its hold, even if that action is not available yet.
+    fn remedy(self, purpose: &str, action: ActionKind) -> Self {
+        let revision = self.target.revision.map(Revision::short);
+        self.revision_action(purpose, action, revision)
     }
 
     /// Adds an action on the run, if it is available.
     fn run_action(self, purpose: &str, action: ActionKind) -> Self {
-        if !self.target.actions.contains(&action) {
-            return self;
-        }
-        let verb = action.verb();
-        let command = match self.target.revision {
-            Some(revision) => {
-                crds::command!(
-                    "kubectl clusterrollout {verb} NAME --revision {revision} --reason REASON",
-                    verb,
-                    revision = revision.short()
-                )
-            }
-            None => crds::command!("kubectl clusterrollout {verb} NAME --reason REASON", verb),
-        };
-        self.rollout_action(purpose, &command)
+        if self.target.actions.contains(&action) { self.remedy(purpose, action) } else { self }
+    }
+
+    /// Adds a retry of the members that catch up with the run.
+    fn retry_catch_up(self, purpose: &str) -> Self {
+        let retry = Retry.format_command(self.target.rollout.as_str(), self.target.revision.map(Revision::short));
+        self.command(purpose, &format!("{retry} --catch-up"))
     }
 
     /// Points to the other releases on the cluster where a run failed. A caller fails with the errors of its backend.
@@ -155,17 +155,17 @@ impl Steps<'_> {
                 self.for_hotfix(hotfix)
             }
             WaitingOn::HubRestored { .. } => {
-                self.advise("Bring the hub up to date, including any missing rollouts").rollout_action(
+                self.advise("Bring the hub up to date, including any missing rollouts").command(
                     "To accept the hub afterward",
-                    "kubectl clusterrollout accept-hub NAME --reason REASON",
+                    &crds::command!("kubectl clusterrollout accept-hub {rollout} --reason REASON", rollout),
                 )
             }
             WaitingOn::RolloutMissing { .. } => self.advise("To end the hold earlier, create the rollout again"),
             WaitingOn::RecordsUnreadable { .. } => self
-                .rollout_action("To rebuild the records", "kubectl clusterrollout resume NAME --reason REASON")
+                .remedy("To rebuild the records", Resume)
                 .advise("If the controller was downgraded, run the newer release instead"),
             WaitingOn::StoreRebuilt { .. } => self
-                .rollout_action("To resume", "kubectl clusterrollout resume NAME --reason REASON")
+                .remedy("To resume", Resume)
                 .run_action("To restart the stage", Retry)
                 .run_action("To roll back", Abort),
             WaitingOn::HubUnreachable { is_new_leader: true } => {
@@ -185,41 +185,34 @@ impl Steps<'_> {
                 };
                 self.command("To approve", &command)
             }
-            WaitingOn::NeedsRetry { is_quarantined: false, member, .. } => self
+            WaitingOn::NeedsRetry { is_quarantined: false, payload, member, .. } => self
                 .advise("If the clusters recovered with the rollback, the revision is the likely cause. Otherwise look for an incident in what they share")
                 .show_changes(member.as_ref())
-                .rollout_action("If the revision is not the cause", "kubectl clusterrollout retry NAME --reason REASON"),
-            WaitingOn::NeedsRetry { member, .. } => self
-                .rollout_action("Apply a fix or, to retry", "kubectl clusterrollout retry NAME --reason REASON")
+                .revision_action("If the revision is not the cause", Retry, Some(payload.revision.as_str())),
+            WaitingOn::NeedsRetry { payload, member, .. } => self
+                .revision_action("Apply a fix or, to retry", Retry, Some(payload.revision.as_str()))
                 .show_changes(member.as_ref()),
-            WaitingOn::CatchUpHeld { is_latest_run: true, .. } => {
-                self.rollout_action("To retry", "kubectl clusterrollout retry NAME --reason REASON")
-            }
-            WaitingOn::CatchUpHeld { .. } => {
-                self.rollout_action("To retry", "kubectl clusterrollout retry NAME --catch-up --reason REASON")
-            }
+            WaitingOn::CatchUpHeld { is_latest_run: true, .. } => self.remedy("To retry", Retry),
+            WaitingOn::CatchUpHeld { .. } => self.retry_catch_up("To retry"),
             WaitingOn::CatchUpAnalysis { members, verdict: Some(Verdict::Fail), .. } => self
                 .advise("Look for the cause on the cluster, or release a fix")
                 .show_changes(members.first.first())
-                .rollout_action("To measure it again", "kubectl clusterrollout retry NAME --catch-up --reason REASON"),
+                .retry_catch_up("To measure it again"),
             WaitingOn::CatchUpAnalysis { members, verdict: Some(_), .. } => self
                 .advise("Look for the cause on the cluster, such as pods that hang. The wait ends when the cluster passes, with a new revision, or with a cordon, which stops the rollouts of every service on the cluster")
                 .show_changes(members.first.first()),
-            WaitingOn::StageFailed { member, .. } => self
+            WaitingOn::StageFailed { revision, member, .. } => self
                 .advise("Check the labels of the further clusters")
                 .show_changes(member.as_ref())
-                .rollout_action("To retry", "kubectl clusterrollout retry NAME --reason REASON"),
-            WaitingOn::EarlierRevisionRejected { image: Some(_), .. } => self
+                .revision_action("To retry", Retry, Some(revision.short())),
+            WaitingOn::EarlierRevisionRejected { revision, image: Some(_), .. } => self
                 .advise("Revert or replace the image in the rollout's file, and apply it")
-                .rollout_action("If the image was not at fault", "kubectl clusterrollout resume NAME --reason REASON"),
-            WaitingOn::EarlierRevisionRejected { .. } => {
-                self.rollout_action("Apply a fix or, to continue", "kubectl clusterrollout resume NAME --reason REASON")
+                .revision_action("If the image was not at fault", Resume, Some(revision.short())),
+            WaitingOn::EarlierRevisionRejected { revision, .. } => {
+                self.revision_action("Apply a fix or, to continue", Resume, Some(revision.short()))
             }
             WaitingOn::DegradedAfterSuccess { revision, .. } => self
-                .rollout_action(
-                    "To roll back",
-                    &crds::command!("kubectl clusterrollout rollback NAME --revision {revision} --reason REASON", revision = revision.short()),
-                )
+                .revision_action("To roll back", Rollback, Some(revision.short()))
                 .run_action("To measure again", Retry),
             // A retry is possible but bad advice: it rolls out a revision that some clusters could not roll back from.
             WaitingOn::RollbackIncomplete { .. } => {
@@ -332,7 +325,8 @@ impl Steps<'_> {
         if *is_expedited {
             return self;
         }
-        self.rollout_action("To expedite the fix", "kubectl clusterrollout expedite NAME --reason REASON")
+        let fix = self.target.queued.or(self.target.revision);
+        self.revision_action("To expedite the fix", Expedite, fix.map(Revision::short))
     }
 
     fn for_delay(mut self, delay: &Delay, member: Option<&MemberName>) -> Self {

@@ -41,7 +41,7 @@ fn rule_29_good_caller_rolls_back_beside_a_bad_backend_and_passes_its_retry() {
     serve_both(&mut caller, &mut backend, 600);
     backend.assert_fleet("Quarantined", "v1 v1 v1 v1");
     caller.assert_fleet("Quarantined", "v1 v1 v1 v1");
-    let expected = ["retry checkout --reason REASON", "changes --cluster m01"];
+    let expected = ["retry checkout --revision 2821cde --reason REASON", "changes --cluster m01"];
     assert_eq!(list_commands(&caller), expected.map(|command| format!("kubectl clusterrollout {command}")));
 
     caller.apply_action(ActionKind::Retry, "v2");

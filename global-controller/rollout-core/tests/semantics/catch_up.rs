@@ -52,7 +52,7 @@ fn rule_35_catch_up_over_budget_holds_without_rolling_back_the_fleet() {
     assert_eq!((sim.phase(), sim.reason()), (Phase::Succeeded, "CatchUpHeld"));
     assert_eq!(
         sim.message(),
-        "Catch-up on hold: 2 clusters failed (m05, m06), 0 allowed: cluster m05 made no progress for 30s. The update of 1 cluster waits for a higher maxFailures or a new revision. To retry, run: kubectl clusterrollout retry checkout --reason REASON"
+        "Catch-up on hold: 2 clusters failed (m05, m06), 0 allowed: cluster m05 made no progress for 30s. The update of 1 cluster waits for a higher maxFailures or a new revision. To retry, run: kubectl clusterrollout retry checkout --revision 2821cde --reason REASON"
     );
     let images_of = |sim: &Simulation, member: &str| sim.agents[member].live_images.clone();
     assert_eq!((images_of(&sim, "m05"), images_of(&sim, "m07")), (Some(images("v1")), Some(images("v1"))));

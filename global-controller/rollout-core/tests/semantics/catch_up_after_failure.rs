@@ -117,7 +117,7 @@ fn rule_35_catch_up_over_budget_reports_its_hold_and_keeps_the_phase_of_the_late
     let mut lines = sim.run_to_completion();
     sim.add_member("m08", "prod");
     lines.extend(sim.run_to_completion());
-    let text = "Catch-up to the previously accepted revision on hold: 1 cluster failed (m05), 0 allowed: cluster m05 made no progress for 30s. The update of 2 clusters waits for a higher maxFailures or a new revision. To retry, run: kubectl clusterrollout retry checkout --catch-up --reason REASON";
+    let text = "Catch-up to the previously accepted revision on hold: 1 cluster failed (m05), 0 allowed: cluster m05 made no progress for 30s. The update of 2 clusters waits for a higher maxFailures or a new revision. To retry, run: kubectl clusterrollout retry checkout --revision 2821cde --reason REASON --catch-up";
     let held_events: Vec<&String> = lines.iter().filter(|line| line.contains("CatchUpHeld")).collect();
     assert_eq!(held_events.len(), 1, "{lines:#?}");
     assert_eq!((sim.phase(), sim.reason()), (Phase::RolledBack, "Quarantined"));

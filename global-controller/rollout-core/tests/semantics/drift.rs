@@ -400,7 +400,10 @@ fn rule_22_unrepaired_drift_after_success_alerts_until_a_retry_restores_the_revi
         assert_eq!((status.phase_summary(), sim.reason()), (Some("Succeeded (drifted)"), "Drifted"));
         assert!(sim.message().contains("cluster m1") && sim.message().contains("kubectl-set"), "{}", sim.message());
         let command = status.waiting_on.unwrap().next_steps[0].command.clone();
-        assert_eq!(command.as_deref(), Some("kubectl clusterrollout retry checkout --reason REASON"));
+        assert_eq!(
+            command.as_deref(),
+            Some("kubectl clusterrollout retry checkout --revision 2821cde --reason REASON")
+        );
         assert_eq!(sim.firing_alerts(), ["RolloutHeld run=1 reason=Drifted"]);
         assert_eq!(condition(&sim, "Degraded"), (Some(true), "MembersDrifted".to_owned()));
 
@@ -591,7 +594,7 @@ fn rule_22_retry_reassigns_member_reverted_by_gitops() {
     sim.send_report_with_message("m1", ReportOutcome::ManagedByGitOps, GITOPS_MESSAGE);
     sim.decide();
     let message = sim.summary().status.waiting_on.unwrap().message_with_steps();
-    assert!(message.contains("kubectl clusterrollout retry checkout --reason REASON"), "{message}");
+    assert!(message.contains("kubectl clusterrollout retry checkout --revision 2821cde --reason REASON"), "{message}");
     let fence = sim.assignments["m1"].spec.fence;
     sim.submit_action(ActionKind::Retry);
     sim.decide();

@@ -272,7 +272,7 @@ fn rule_32_manual_mode_holds_without_rolling_back() {
     assert_eq!(
         sim.decide(),
         [
-            "Warning MemberFailed: Users are probably affected. Workload unhealthy for 60s on cluster m01: Progressing: crash loop. The rollout is on hold until the workload is healthy (rollback.mode is Manual). Exposed: all pods on 3 of 3 clusters (m01, m02, m03). The safe choice is to roll back all updated clusters. To do so, run: kubectl clusterrollout abort checkout --reason REASON. To continue, fix the workload or the spec."
+            "Warning MemberFailed: Users are probably affected. Workload unhealthy for 60s on cluster m01: Progressing: crash loop. The rollout is on hold until the workload is healthy (rollback.mode is Manual). Exposed: all pods on 3 of 3 clusters (m01, m02, m03). The safe choice is to roll back all updated clusters. To do so, run: kubectl clusterrollout abort checkout --revision v2 --reason REASON. To continue, fix the workload or the spec."
         ]
     );
     assert_eq!((sim.summary().status.phase, sim.wake_at), (Some(Phase::Holding), None));

@@ -253,7 +253,10 @@ fn rule_77_hotfix_that_meets_a_freeze_alerts_and_is_told_every_obstacle() {
         sim.summary().status.waiting_on.unwrap().next_steps.into_iter().filter_map(|step| step.command).collect()
     };
     let unfreeze = "kubectl clusterrollout unfreeze freeze --expedited-only";
-    assert_eq!(commands(&sim), [unfreeze, "kubectl clusterrollout expedite checkout --reason REASON"]);
+    assert_eq!(
+        commands(&sim),
+        [unfreeze, "kubectl clusterrollout expedite checkout --revision 2821cde --reason REASON"]
+    );
     assert_eq!(sim.firing_alerts(), [""; 0], "an ordinary release is meant to wait");
 
     sim.apply_action(ActionKind::Expedite, "v2");
@@ -279,4 +282,15 @@ fn rule_77_queued_hotfix_is_told_the_way_past_the_window_of_the_run_ahead() {
     sim.apply_action(ActionKind::Expedite, "v3");
     assert_eq!(sim.firing_alerts(), ["RolloutHeld run=1 reason=WindowClosed"]);
     assert!(sim.message().contains("allowExpedite: true in RolloutPolicy nights"), "{}", sim.message());
+}
+
+#[test]
+fn rule_77_suggested_expedite_names_the_queued_revision() {
+    let mut sim = assigned(|spec| spec.queue = true);
+    sim.reconcile_agent("m01");
+    sim.set_policies([freeze()]);
+    sim.settle();
+    sim.release_image("v3");
+    let message = sim.replace_hashes(sim.message());
+    assert!(message.contains("expedite checkout --revision v3 --reason"), "{message}");
 }

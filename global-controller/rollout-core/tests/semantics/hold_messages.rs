@@ -10,7 +10,7 @@ use crate::simulation::{Simulation, Spec, events};
 
 const STEPS: &str = "[{setWeight: 10, pause: 300}, {setWeight: 50, pause: 300}]";
 const POD_STEPS: &str = "[{setWeight: 10, pods: 1, pause: 300}, {setWeight: 50, pause: 300}]";
-const ABORT: &str = "kubectl clusterrollout abort checkout --reason REASON";
+const ABORT: &str = "kubectl clusterrollout abort checkout --revision 2821cde --reason REASON";
 const MAY_HANG: &str = "Users may be affected: requests may hang";
 const CORDON_REACH: &str = "A cordon stops the rollouts of every service on the cluster";
 

@@ -45,7 +45,7 @@ fn cause_is_reported_during_rollback_and_a_day_later() {
     assert_eq!(sim.message(), format!("Rolling back: {cause}. {progress}"));
     sim.settle();
     sim.advance(24 * 3600);
-    let remedy = "Revision 2821cde is quarantined. Apply a fix or, to retry, run: kubectl clusterrollout retry checkout --reason REASON. To see what else changed on cluster m1, run: kubectl clusterrollout changes --cluster m1";
+    let remedy = "Revision 2821cde is quarantined. Apply a fix or, to retry, run: kubectl clusterrollout retry checkout --revision 2821cde --reason REASON. To see what else changed on cluster m1, run: kubectl clusterrollout changes --cluster m1";
     assert_eq!(sim.message(), format!("Rolled back: {cause}. {remedy}"));
     assert_eq!(sim.state.history.runs[0].reason, cause);
     let alert = sim.alert(AlertKind::RolledBack);

@@ -60,7 +60,7 @@ fn rule_29_exceeding_the_budget_rolls_each_updated_member_back_to_its_previous_s
             "Rollback m01: run 1 v1, previous v1, drift reported",
             "Rollback m02: run 1 v1-hotfix, previous v1-hotfix, drift reported",
             "Rollback m03: run 1 v0, previous v0, drift reported",
-            "Warning Quarantined: Rolled back: 2 clusters failed, 0 allowed; first failure: cluster m02 made no progress for 30s. Revision bad is quarantined. Apply a fix or, to retry, run: kubectl clusterrollout retry checkout --reason REASON. To see what else changed on cluster m02, run: kubectl clusterrollout changes --cluster m02"
+            "Warning Quarantined: Rolled back: 2 clusters failed, 0 allowed; first failure: cluster m02 made no progress for 30s. Revision bad is quarantined. Apply a fix or, to retry, run: kubectl clusterrollout retry checkout --revision bad --reason REASON. To see what else changed on cluster m02, run: kubectl clusterrollout changes --cluster m02"
         ]
     );
     assert_eq!(sim.settle(), [""; 0]);
@@ -142,7 +142,7 @@ fn rule_29_quarantined_revision_is_never_rolled_out_again() {
     assert_eq!(
         sim.run_to_completion(),
         [
-            "Warning Quarantined: Rolled back in an earlier run. Revision bad is quarantined. Apply a fix or, to retry, run: kubectl clusterrollout retry checkout --reason REASON"
+            "Warning Quarantined: Rolled back in an earlier run. Revision bad is quarantined. Apply a fix or, to retry, run: kubectl clusterrollout retry checkout --revision bad --reason REASON"
         ]
     );
     assert_eq!((sim.phase(), sim.reason()), (Phase::Pending, "Quarantined"));

@@ -52,7 +52,7 @@ fn rule_32_member_past_its_deadline_holds_the_run_until_healthy_in_manual_mode()
     assert_eq!(
         sim.decide(),
         [
-            "Warning ProgressDeadlineExceeded: Users may be affected. Progress deadline (30s) exceeded on cluster m1: Progressing: 1 of 2 pods. The rollout is on hold until the workload is healthy. Exposed: all pods on 1 of 2 clusters (m1). The safe choice is to roll back all updated clusters. To do so, run: kubectl clusterrollout abort checkout --reason REASON. To continue, fix the workload or the spec."
+            "Warning ProgressDeadlineExceeded: Users may be affected. Progress deadline (30s) exceeded on cluster m1: Progressing: 1 of 2 pods. The rollout is on hold until the workload is healthy. Exposed: all pods on 1 of 2 clusters (m1). The safe choice is to roll back all updated clusters. To do so, run: kubectl clusterrollout abort checkout --revision v2 --reason REASON. To continue, fix the workload or the spec."
         ]
     );
     assert_eq!(sim.decide(), [""; 0], "the event is emitted once");

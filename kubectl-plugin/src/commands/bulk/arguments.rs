@@ -151,7 +151,7 @@ pub(crate) struct RetryArguments {
     pub catch_up: bool,
     /// The revision of the spec or of a run in progress: its version, or at least 7 characters of its hash. Required if
     /// several runs need a retry
-    #[arg(long, conflicts_with = "catch_up")]
+    #[arg(long)]
     pub revision: Option<String>,
     #[command(flatten)]
     pub options: RequiredReason,
