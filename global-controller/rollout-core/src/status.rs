@@ -98,7 +98,7 @@ pub fn summarize(state: &RolloutState, inputs: &Inputs) -> Summary {
 /// The data from which the status and all conditions are built.
 struct StatusView<'a> {
     rollout_view: RolloutView<'a>,
-    members: MemberScan,
+    members: MemberScan<'a>,
     waiting: Option<WaitingOn>,
     /// The catch-up or an earlier run that is on hold, with its reason. It is reported in addition to `waiting`.
     catch_up_hold: Option<(&'a Run, WaitingOn)>,
@@ -109,18 +109,24 @@ struct StatusView<'a> {
 
 /// What one pass over all members finds.
 #[derive(Default)]
-struct MemberScan {
+struct MemberScan<'a> {
     /// The reachable members that report drift, in any phase. Those that are rolling back are listed as such instead.
     drifted: Vec<MemberProblem>,
     pod_canaries: Vec<PodCanaryStatus>,
     /// The number of members that are healthy in the latest run, and keep old pods only because of a pod canary.
     healthy_canaries: usize,
+    /// The revisions of the members' previous states.
+    previous_revisions: BTreeSet<&'a Revision>,
 }
 
-impl MemberScan {
-    fn of(state: &RolloutState, inputs: &Inputs) -> Self {
+impl<'a> MemberScan<'a> {
+    fn of(state: &'a RolloutState, inputs: &Inputs) -> Self {
         let mut scan = Self::default();
-        for (name, record) in state.members.iter().filter(|(_, record)| !record.phase.has_pending_rollback()) {
+        for (name, record) in state.members.iter() {
+            scan.previous_revisions.extend(record.previous_revision());
+            if record.phase.has_pending_rollback() {
+                continue;
+            }
             if inputs.is_reachable(name)
                 && let Some((_, report)) = inputs.report(name)
                 && report.is_drifted()
@@ -197,7 +203,9 @@ impl StatusView<'_> {
             expedited_by: run.and_then(|run| run.expedited_by.clone()),
             strategy: run.and_then(|run| self.pinned_strategy(run)),
             strategy_has_approvals: self.state().strategy_has_approvals(self.inputs()),
-            rollback_scopes: self.state().rollback_scopes(&deployed_scopes),
+            rollback_scopes: self
+                .state()
+                .rollback_scopes(&deployed_scopes, self.members.previous_revisions.iter().copied()),
             deployed_scopes,
             recent_actions: self.state().header.handled.list_recent(),
             analysis_templates: run.map(|run| self.pinned_templates(run)).unwrap_or_default(),

@@ -3,7 +3,7 @@
 //! Starting a run does not rewrite these records. Each record carries the ID of the run that it refers to, and a
 //! record from another run counts as [`MemberPhase::Planned`].
 
-use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, RolloutAssignmentSpec};
+use crds::{CopyOnWrite, OnDeadline, OnDrift, PreviousState, PreviousStateOrigin, Revision, RolloutAssignmentSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::common::{RunId, StageName, Timestamp};
@@ -294,6 +294,11 @@ impl MemberRecord {
     /// Returns the state that a rollback restores.
     pub fn previous(&self) -> Option<&PreviousState> {
         self.restore_point.as_ref().map(|point| &point.state)
+    }
+
+    /// Returns the revision of the previous state, if it has one.
+    pub(crate) fn previous_revision(&self) -> Option<&Revision> {
+        self.previous()?.revision.as_ref()
     }
 
     /// Returns the deleted rollouts from which the restore point is inherited (rule 51).

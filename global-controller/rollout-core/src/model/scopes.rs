@@ -26,13 +26,16 @@ impl RolloutState {
         earlier.find(|scopes| !scopes.is_empty()).unwrap_or_default()
     }
 
-    /// Returns the scopes of the members' previous states, other than the `deployed` ones.
-    pub(crate) fn rollback_scopes(&self, deployed: &Scopes) -> Scopes {
+    /// Returns the scopes of the members' previous states, other than the `deployed` ones. `previous` has the revisions of
+    /// those states.
+    pub(crate) fn rollback_scopes<'a>(
+        &'a self,
+        deployed: &Scopes,
+        previous: impl Iterator<Item = &'a Revision>,
+    ) -> Scopes {
         if deployed.is_empty() {
             return Scopes::default();
         }
-        let previous =
-            self.members.values().filter_map(|record| record.restore_point.as_ref()?.state.revision.as_ref());
         let mut revisions = BTreeSet::new();
         revisions.extend(previous.chain(self.previous_revision()));
         let Scopes { namespaces, kinds } = self.join_scopes(revisions);

@@ -11,7 +11,7 @@ use crate::common::{RunId, RunNumber};
 use crate::decide::draft::Draft;
 use crate::decide::reject::{quarantine, reject, reject_accepted};
 use crate::holds::may_end_phase;
-use crate::model::{ActionInfo, Cause, EventKind, check_action_target};
+use crate::model::{ActionInfo, Cause, EventKind, MemberRecord, check_action_target};
 use crate::planning::image_holds::record_rolled_back_images;
 use crate::progress::view::RolloutView;
 use crate::status::reason::waiting_on;
@@ -74,7 +74,8 @@ pub(super) fn handle_rollback(draft: &mut Draft<'_>, action: &ActionInfo) -> Act
 /// Checks that the action's creator was authorized for the earlier revisions that members would return to (rule 44).
 fn check_restored_scopes(draft: &Draft<'_>, action: &ActionInfo) -> Result<(), Rejection> {
     let state = &draft.state;
-    let restored = state.rollback_scopes(&state.deployed_scopes()).union(&draft.inputs.hub.scopes);
+    let previous = state.members.values().filter_map(MemberRecord::previous_revision);
+    let restored = state.rollback_scopes(&state.deployed_scopes(), previous).union(&draft.inputs.hub.scopes);
     check_action_target(&action.spec, &state.header.name, &restored).map_err(|mismatch| Rejection(mismatch.0))
 }
 
