@@ -1,21 +1,25 @@
 //! A client for the hub API server that uses one user's credentials.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use crds::{ClusterScopeRollout, ClusterScopeRolloutSpec, ClusterScopeRolloutStatus, GROUP, RolloutAction, Scopes};
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::authorization::v1::{
     NonResourceAttributes, ResourceAttributes, ResourceRule, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
     SelfSubjectRulesReview, SelfSubjectRulesReviewSpec,
 };
-use kube::api::{GetParams, ListParams, ObjectList, ObjectMeta, Patch, PatchParams, PostParams, Request};
+use kube::api::{GetParams, ListParams, ObjectList, ObjectMeta, Patch, PatchParams, PostParams, Request, WatchParams};
 use kube::{Api, Client, Resource as _};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
 use crate::FIELD_MANAGER;
 
@@ -45,16 +49,21 @@ const NOT_FOUND: u16 = 404;
 #[error("{0}")]
 pub struct UnauthenticatedError(String);
 
+/// The changes of one rollout, without their content.
+pub(crate) type RolloutChanges = BoxStream<'static, kube::Result<()>>;
+
 /// A hub client with the permissions of one user.
 #[derive(Clone)]
 pub struct HubClient {
     client: Client,
+    /// The result of [`Self::can_watch_actions`]. A bulk command needs it for each of its actions.
+    can_watch_actions: Arc<OnceCell<bool>>,
 }
 
 impl HubClient {
     /// Wraps a Kubernetes client.
     pub fn new(client: Client) -> Self {
-        Self { client }
+        Self { client, can_watch_actions: Arc::default() }
     }
 
     /// Returns the underlying client.
@@ -154,6 +163,16 @@ impl HubClient {
         json.with_context(|| format!("rollout \"{name}\" not found. To list rollouts, run: kubectl clusterrollout get"))
     }
 
+    /// Returns a stream with an item for the current state of the named rollout, and one for each change. The objects are
+    /// not parsed, because they can be arbitrarily large.
+    pub(crate) async fn watch_rollout(&self, name: &str) -> Result<RolloutChanges> {
+        // RBAC applies `resourceNames` to a watch that selects one name.
+        let parameters = WatchParams::default().fields(&format!("metadata.name={name}"));
+        let request = Request::new(ClusterScopeRollout::url_path(&(), None)).watch_metadata(&parameters, "0")?;
+        let events = with_timeout(self.client.request_events::<IgnoredAny>(request)).await?;
+        Ok(events.map(|event| event.map(drop)).boxed())
+    }
+
     /// Applies a merge patch to a rollout. The response is not parsed, because it can be arbitrarily large.
     pub(crate) async fn patch_rollout(&self, name: &str, patch: &Value) -> kube::Result<()> {
         let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
@@ -230,7 +249,8 @@ impl HubClient {
 
     /// Returns true if the user may watch all actions, which shows those of other teams.
     pub(crate) async fn can_watch_actions(&self) -> Result<bool> {
-        self.can_on_resource("watch", "rolloutactions", None).await
+        let review = || self.can_on_resource("watch", "rolloutactions", None);
+        self.can_watch_actions.get_or_try_init(review).await.copied()
     }
 
     async fn can_on_resource(&self, verb: &str, resource: &str, name: Option<&str>) -> Result<bool> {
