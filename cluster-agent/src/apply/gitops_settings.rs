@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::SyncContext;
 use super::errors::Error;
 use crate::cluster::gitops::is_automated;
+use crate::cluster::json_object::JsonObject as _;
 use crate::health::flux;
 use crate::health::readiness::{items_at, string_at};
 
@@ -127,7 +128,7 @@ impl Change<'_> {
             && (spec["wait"] == true || is_set(&spec["healthChecks"]));
         match seconds {
             Some(seconds) if waits && seconds > self.deadline_seconds.max(TOLERATED_BLOCK_SECONDS) => {
-                Err(Obstacle::LongHealthCheck { kustomization: format_name(object), seconds })
+                Err(Obstacle::LongHealthCheck { kustomization: object.format_name(), seconds })
             }
             _ => Ok(()),
         }
@@ -192,21 +193,15 @@ fn check_consumers(source: &Value, consumers: &[Value]) -> Result<(), Obstacle> 
     if active.is_empty() {
         return Err(suspended
             .first()
-            .map_or(Obstacle::NoConsumer, |one| Obstacle::SuspendedConsumer(format_name(one))));
+            .map_or(Obstacle::NoConsumer, |one| Obstacle::SuspendedConsumer(one.format_name())));
     }
     for consumer in active {
         let chart = flux::find_chart(consumer, source, consumers);
         if chart.is_some_and(|chart| chart["spec"]["reconcileStrategy"] != "Revision") {
-            return Err(Obstacle::ChartVersionStrategy(format_name(consumer)));
+            return Err(Obstacle::ChartVersionStrategy(consumer.format_name()));
         }
     }
     Ok(())
-}
-
-fn format_name(object: &Value) -> String {
-    let [kind, namespace, name] =
-        ["/kind", "/metadata/namespace", "/metadata/name"].map(|path| string_at(object, path));
-    format!("{kind} {namespace}/{name}")
 }
 
 fn read_path<'a>(object: &'a Value, path: &str) -> &'a Value {

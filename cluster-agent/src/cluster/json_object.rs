@@ -1,12 +1,15 @@
-//! Identifies the type of a Kubernetes object that is held as JSON.
+//! Identifies a Kubernetes object that is held as JSON.
 
 use k8s_openapi::Resource;
 use serde_json::Value;
 
-/// The type information of an object in JSON form.
+/// The type and the name of an object in JSON form.
 pub(crate) trait JsonObject {
     /// Returns the object's kind, or an empty string if it has none.
     fn kind(&self) -> &str;
+
+    /// Returns `KIND NAMESPACE/NAME`.
+    fn format_name(&self) -> String;
 
     /// Returns true if the object has the API version and the kind of `K`.
     fn is<K: Resource>(&self) -> bool;
@@ -20,6 +23,11 @@ pub(crate) trait JsonObject {
 impl JsonObject for Value {
     fn kind(&self) -> &str {
         self["kind"].as_str().unwrap_or_default()
+    }
+
+    fn format_name(&self) -> String {
+        let [namespace, name] = ["namespace", "name"].map(|key| self["metadata"][key].as_str().unwrap_or_default());
+        format!("{} {namespace}/{name}", self.kind())
     }
 
     fn is<K: Resource>(&self) -> bool {

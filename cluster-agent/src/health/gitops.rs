@@ -65,8 +65,7 @@ impl PendingSync {
     /// Describes an unready object, or returns `None` for another kind. The agent also reads the `followed` objects,
     /// which this one may contain.
     pub(super) fn of(object: &Value, artifact: flux::Artifact, followed: &[Value]) -> Option<Self> {
-        let [kind, namespace, name] =
-            ["/kind", "/metadata/namespace", "/metadata/name"].map(|path| string_at(object, path));
+        let kind = object.kind();
         if !is_deployer(string_at(object, "/apiVersion").split('/').next()?, kind) {
             return None;
         }
@@ -74,13 +73,12 @@ impl PendingSync {
             "Application" => (argo_cd::is_behind(object), read_application_state(object)),
             _ => (flux::is_behind(object, artifact), read_flux_state(object)),
         };
-        let name = format!("{kind} {namespace}/{name}");
         let status = &object["status"];
         let is_stuck = (state == SyncState::Other || is_behind)
             && condition(object, "Ready").is_some_and(|ready| ready.status == "False");
         let applied = format!("{} {}", status["lastAppliedRevision"], status["history"][0]["digest"]);
         Some(Self {
-            object: name,
+            object: object.format_name(),
             is_behind,
             state,
             visibility: find_visibility(object, followed),

@@ -30,7 +30,7 @@ impl Applier {
         let (set, _) = target.unpack_fields()?;
         let owner = GitOpsOwner::from_metadata(&ObjectMeta::deserialize(live.get("metadata")?).ok()?)?;
         let fields = set.paths();
-        let paths = list_pointers(target, live);
+        let paths = to_pointers(&fields, live);
         let object = (target.object.group(), target.object.kind.as_str(), target.object.name.as_str());
         let to_set = FieldsToSet { object, paths: &paths, manager: &ctx.manager };
         let is_reverted =
@@ -43,6 +43,10 @@ impl Applier {
 /// Returns the fields that a patch sets, as JSON pointers into `live`.
 pub(crate) fn list_pointers(target: &DesiredObject, live: &Value) -> Vec<String> {
     let fields = target.unpack_fields().map(|(set, _)| set.paths()).unwrap_or_default();
+    to_pointers(&fields, live)
+}
+
+fn to_pointers(fields: &[FieldPath], live: &Value) -> Vec<String> {
     fields.iter().filter_map(|path| json_pointer(path, live)).collect()
 }
 
