@@ -1,6 +1,7 @@
 //! `/api/v1/rollouts/{name}/history`: the run history of a rollout, served from this replica's store mirror, and the
 //! payloads of its revisions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
@@ -44,9 +45,12 @@ pub(super) async fn get_payload(
 
 /// Returns [`RolloutHistory`] with the fields for the dashboard.
 fn build_history_page(state: &RolloutState, may_read: impl Fn(&Revision) -> bool) -> Value {
-    let runs: Vec<_> = state.history.runs.iter().filter(|run| may_read(&run.revision)).collect();
+    let of_runs = state.history.runs.iter().map(|run| &run.revision);
+    let mut readable: BTreeSet<&Revision> = of_runs.chain(state.history.payloads.keys()).collect();
+    readable.retain(|revision| may_read(revision));
+    let runs: Vec<_> = state.history.runs.iter().filter(|run| readable.contains(&run.revision)).collect();
     let mut history = to_api_history(state, &runs);
-    history.payloads.retain(|revision, _| may_read(revision));
+    history.payloads.retain(|revision, _| readable.contains(revision));
     let mut page = json!(history);
     for (index, run) in runs.iter().enumerate() {
         page["runs"][index]["mark"] = json!(find_mark(state, run));
@@ -115,6 +119,7 @@ mod tests {
             expedited_by: None,
             authors: rollout_core::RunAuthors::default(),
             strategy: None,
+            facts: None,
         });
         state.record_event(&Revision("7a".into()), rollout_core::RevisionEvent::Failed);
         assert_eq!(

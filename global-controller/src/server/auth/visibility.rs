@@ -14,7 +14,7 @@ use rollout_client::HubClient;
 use crate::cache::{SharedHub, SharedMirror};
 
 /// Routes under `/api/v1/` that filter their response by visibility. All others require access to every rollout.
-const FILTERED_ROUTES: [&str; 7] = ["rollouts", "images", "clusters", "matrix", "runs", "actions", "plan"];
+const FILTERED_ROUTES: [&str; 8] = ["rollouts", "images", "clusters", "matrix", "runs", "report", "actions", "plan"];
 /// Each of these verbs on a scope shows its rollouts. `get` grants nothing else.
 const SCOPE_VERBS: [&str; 7] = ["get", "deploy", "approve", "abort", "expedite", "retry", "resume"];
 
@@ -66,7 +66,7 @@ impl Grants {
         let uid_of = |name: &str| hub.rollout(name)?.metadata.uid.clone();
         let mut rollouts: BTreeMap<_, _> = names.iter().map(|name| (name.clone(), uid_of(name))).collect();
         if *may_get_all {
-            let own = hub.rollouts().filter(|(_, rollout)| is_within(&rollout.scopes(), scopes));
+            let own = hub.rollouts().filter(|(_, rollout)| is_within(&rollout.scopes(), &[scopes]));
             rollouts.extend(own.map(|(name, rollout)| (name.clone(), rollout.metadata.uid.clone())));
         }
         Visibility::Only(Arc::new(rollouts))
@@ -76,25 +76,24 @@ impl Grants {
     pub fn may_read(&self, hub: &SharedHub, mirror: &SharedMirror, revision: &RevisionRef<'_>) -> bool {
         let Self::Limited(team) = self else { return true };
         let RevisionRef { rollout, uid, revision, recorded_scopes } = *revision;
-        let current = hub.read().rollout_by_uid(uid).cloned();
-        let mut scopes = recorded_scopes.cloned().unwrap_or_default();
-        if let Some(stored) = mirror.read().rollout(uid).filter(|_| scopes.is_empty()) {
-            scopes = stored.state.scopes_of(revision);
-            // Emptied manifests belong to the owners of the last objects.
-            if stored.state.history.payloads.get(revision).is_some_and(crds::Payload::is_empty) {
-                scopes = current.as_ref().map(|current| current.scopes()).unwrap_or_default();
-            }
+        let is_named = team.names.contains(rollout);
+        if !team.may_get_all && !is_named {
+            return false;
         }
+        let current = hub.read().rollout_by_uid(uid).cloned();
         // A role that names a rollout shows its spec anyway.
-        let granted = match current.filter(|_| team.names.contains(rollout)) {
-            Some(current) => current.spec_scopes().clone(),
-            None => Scopes::default(),
-        };
-        let granted = Scopes {
-            namespaces: &granted.namespaces | &team.scopes.namespaces,
-            kinds: &granted.kinds | &team.scopes.kinds,
-        };
-        (team.may_get_all || team.names.contains(rollout)) && is_within(&scopes, &granted)
+        let of_spec = current.as_ref().filter(|_| is_named).map(|current| current.spec_scopes());
+        let granted = [&team.scopes, of_spec.unwrap_or(&team.scopes)];
+        if let Some(scopes) = recorded_scopes.filter(|scopes| !scopes.is_empty()) {
+            return is_within(scopes, &granted);
+        }
+        let mirror = mirror.read();
+        let Some(stored) = mirror.rollout(uid) else { return false };
+        // Emptied manifests belong to the owners of the last objects.
+        if stored.state.history.payloads.get(revision).is_some_and(crds::Payload::is_empty) {
+            return current.as_ref().is_some_and(|current| is_within(&current.scopes(), &granted));
+        }
+        is_within(&stored.state.scopes_of(revision), &granted)
     }
 
     /// Like [`Self::may_read`], but returns the response for a user who may not.
@@ -145,13 +144,12 @@ impl<'a> From<&'a crds::ClusterChange> for RevisionRef<'a> {
     }
 }
 
-/// Returns true if a rollout has scopes, and all of them are granted.
-fn is_within(changed: &Scopes, granted: &Scopes) -> bool {
-    let is_granted =
-        |changed: &BTreeSet<_>, granted: &BTreeSet<String>| granted.contains("*") || changed.is_subset(granted);
+/// Returns true if a rollout has scopes, and each of them is in one of the `granted`.
+fn is_within(changed: &Scopes, granted: &[&Scopes]) -> bool {
+    let has = |names: &BTreeSet<String>, name: &str| names.contains("*") || names.contains(name);
     !changed.is_empty()
-        && is_granted(&changed.namespaces, &granted.namespaces)
-        && is_granted(&changed.kinds, &granted.kinds)
+        && changed.namespaces.iter().all(|name| granted.iter().any(|scopes| has(&scopes.namespaces, name)))
+        && changed.kinds.iter().all(|kind| granted.iter().any(|scopes| has(&scopes.kinds, kind)))
 }
 
 /// The set of rollouts that a user may see.
@@ -216,7 +214,7 @@ mod tests {
             ("{namespaces: [shop], kinds: [namespace]}", "{namespaces: [shop], kinds: ['*']}", true),
             ("{}", "namespaces: [shop]", false),
         ] {
-            assert_eq!(is_within(&scopes(changed), &scopes(granted)), expected, "{changed} in {granted}");
+            assert_eq!(is_within(&scopes(changed), &[&scopes(granted)]), expected, "{changed} in {granted}");
         }
     }
 }
