@@ -33,6 +33,7 @@ pub use api::plan::{
     PlannedObject, PlannedStep, PlannedVariables, RequestMetrics, RetainedObject,
 };
 pub use api::receivers::{HoldCoverage, TestDelivery};
+pub use api::report::{ReleaseCounts, ReleaseReport, ReportRow, RunFacts, RunKind, RunStop, StopCause};
 pub use api::runs::{
     CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, MetricUnit, RecordedEvent,
     RunDetails, RunList, RunRecord,

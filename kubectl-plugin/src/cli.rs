@@ -5,7 +5,7 @@ use clap::{Parser, Subcommand};
 use crate::arguments::Connection;
 use crate::commands::{
     action, adopt, bulk, can_i, changes, check, complete, cordon, dashboard, diff, enroll, explain, freeze, get,
-    hand_over, history, permissions, plan, rebind, render, set_image, version, wait, watch,
+    hand_over, history, permissions, plan, rebind, render, report, set_image, version, wait, watch,
 };
 use crate::namespaces::Namespaces;
 
@@ -36,6 +36,7 @@ pub(crate) enum Command {
     Explain(explain::ExplainArguments),
     History(history::HistoryArguments),
     Changes(changes::ChangesArguments),
+    Report(report::ReportArguments),
     Undo(history::UndoArguments),
     CanI(can_i::CanIArguments),
     Cordon(cordon::CordonArguments),

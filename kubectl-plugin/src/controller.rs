@@ -14,6 +14,8 @@ use serde::de::DeserializeOwned;
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout of a plan request. A preflight may take 40 seconds, after the pull of an artifact.
 const PLAN_TIMEOUT: Duration = Duration::from_mins(3);
+/// Timeout of a report, which may read the history of a year after waiting for other queries.
+const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a request is repeated while the controller is busy or loading. It outlasts an election.
 const RETRY_PERIOD: Duration = Duration::from_secs(5);
 /// Delay before each repetition.
@@ -75,6 +77,11 @@ pub(crate) async fn list_changes(
     let seconds = u32::try_from(period.as_secs()).unwrap_or(u32::MAX);
     let path = format!("/api/v1/clusters/{cluster}/changes?sinceSeconds={seconds}&limit={limit}");
     send(controller_url, http::Request::get(path).body(Vec::new())?, TIMEOUT).await
+}
+
+/// Fetches the report on releases. `query` is URL-encoded.
+pub(crate) async fn get_report(controller_url: &str, query: &str) -> Result<crds::ReleaseReport> {
+    send(controller_url, http::Request::get(format!("/api/v1/report?{query}")).body(Vec::new())?, REPORT_TIMEOUT).await
 }
 
 /// Finds the images that contain `text`. The characters of an image reference need no URL escaping.

@@ -6,7 +6,7 @@ use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 6] = [
     ("Release", &["adopt", "render", "plan", "diff", "set", "wait"]),
-    ("Inspection", &["get", "watch", "explain", "history", "changes", "dashboard"]),
+    ("Inspection", &["get", "watch", "explain", "history", "changes", "report", "dashboard"]),
     ("Run Control", &["approve", "pause", "resume", "expedite", "retry", "freeze", "unfreeze"]),
     ("Rollback", &["rollback", "abort", "undo"]),
     (

@@ -34,7 +34,7 @@ use cli::{Arguments, Command};
 use commands::set_image::SetCommand;
 use commands::{
     action, adopt, bulk, can_i, changes, check, complete, cordon, dashboard, diff, enroll, explain, freeze, get,
-    hand_over, history, permissions, plan, rebind, render, set_image, version, wait, watch,
+    hand_over, history, permissions, plan, rebind, render, report, set_image, version, wait, watch,
 };
 use rollout_client::{HubClient, UnauthenticatedError};
 
@@ -117,6 +117,7 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
         Command::Explain(options) => explain::run(&hub, &options).await?,
         Command::History(options) => history::run(connection, &options).await?,
         Command::Changes(options) => changes::run(connection, &options).await?,
+        Command::Report(options) => report::run(connection, &options).await?,
         Command::Dashboard(options) => dashboard::run(hub, connection, &options).await?,
         Command::Approve(options) => return bulk::approve(&hub, &options).await,
         Command::Pause(options) => return bulk::pause(&hub, &options).await,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde::{Deserialize, Serialize};
 
-use crate::{PodEvidence, RunSummary, Scopes, Verdict};
+use crate::{PodEvidence, RunFacts, RunSummary, Scopes, Verdict};
 
 /// One recorded decision: its time, the replica that made it, and the resulting assignments and events.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,6 +121,12 @@ pub struct RunRecord {
     /// The number of members in the run's plan.
     #[serde(default)]
     pub members: usize,
+    /// Up to 16 labels that the rollout had at the time.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// What the run has done. Unset if an earlier release started the run, or if it was adopted after a store loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub facts: Option<RunFacts>,
 }
 
 /// Describes the history that may be missing from a response.

@@ -33,6 +33,7 @@ mod reject;
 mod rejections;
 mod release;
 mod rollback;
+mod run_facts;
 mod start;
 mod window;
 

@@ -13,6 +13,7 @@ mod history;
 mod pages;
 mod plan;
 mod receivers;
+mod report;
 mod runs;
 mod user_limits;
 
@@ -109,6 +110,7 @@ pub(crate) fn router(
         .route("/api/v1/images", get(pages::search_images))
         .route("/api/v1/matrix", get(pages::get_matrix))
         .route("/api/v1/decisions", get(list_decisions))
+        .route("/api/v1/report", get(report::get_report))
         .route("/api/v1/runs", get(runs::list_runs))
         .route("/api/v1/runs/{uid}/{run}", get(runs::get_run))
         .merge(dashboard::router())

@@ -15,7 +15,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
 
 /// Path, content type and contents of each file. `vendor` holds the uPlot charting library and its license.
-const FILES: [(&str, &str, &str); 23] = [
+const FILES: [(&str, &str, &str); 24] = [
     ("/", HTML, include_str!("dashboard/index.html")),
     ("/actions.js", SCRIPT, include_str!("dashboard/actions.js")),
     ("/app.js", SCRIPT, include_str!("dashboard/app.js")),
@@ -29,6 +29,7 @@ const FILES: [(&str, &str, &str); 23] = [
     ("/icon.svg", "image/svg+xml", include_str!("dashboard/icon.svg")),
     ("/ladder.js", SCRIPT, include_str!("dashboard/ladder.js")),
     ("/pages.js", SCRIPT, include_str!("dashboard/pages.js")),
+    ("/report.js", SCRIPT, include_str!("dashboard/report.js")),
     ("/review.js", SCRIPT, include_str!("dashboard/review.js")),
     ("/rollout.js", SCRIPT, include_str!("dashboard/rollout.js")),
     ("/run.js", SCRIPT, include_str!("dashboard/run.js")),

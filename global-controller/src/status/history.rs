@@ -15,6 +15,7 @@
 pub(crate) mod changes;
 mod cursor;
 pub(crate) mod read;
+pub(crate) mod report;
 
 use crds::{DecisionRecord, Payload, RunOutcome, RunRecord};
 use rollout_core::{HistoryRound, RolloutState, RunHistoryEntry, RunNumber, TimeDelta, Timestamp};

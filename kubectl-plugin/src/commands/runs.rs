@@ -70,6 +70,8 @@ fn runs_in_progress(history: &RolloutHistory) -> impl Iterator<Item = RunRecord>
         scopes: history.payloads.get(&run.revision).map(crds::Scopes::from_payload).unwrap_or_default(),
         run: run.clone(),
         members: 0,
+        labels: std::collections::BTreeMap::new(),
+        facts: None,
     })
 }
 
@@ -124,7 +126,8 @@ fn format_table(runs: &[RunRecord], now: Timestamp) -> String {
     output::align_columns(&lines, &["VERSION", "EXPEDITED-BY"])
 }
 
-fn format_gaps(gaps: &HistoryGaps, now: Timestamp) -> String {
+/// Describes the missing history, with one line for each cause.
+pub(super) fn format_gaps(gaps: &HistoryGaps, now: Timestamp) -> String {
     let mut text = String::new();
     if let Some(until) = &gaps.deleted_until {
         let age = format_age(now.as_second() - until.0.as_second());

@@ -4,7 +4,7 @@
 use crds::Reason;
 
 use super::draft::Draft;
-use super::{authors, deletion, history, release, rollback, start};
+use super::{authors, deletion, history, release, rollback, run_facts, start};
 use crate::analysis::assess::delayed::find_delay;
 use crate::analysis::assess::report::GateReport;
 use crate::common::{MemberName, RunId, ShortList, Timestamp};
@@ -27,6 +27,7 @@ pub(super) fn finish_decision(draft: &mut Draft<'_>, before: &RolloutState) -> D
     draft.state.header.strategy_has_approvals = draft.state.strategy_has_approvals(inputs);
     let history_limit = inputs.desired.rollout().map(|rollout| rollout.past_runs);
     draft.has_more |= history::update_history(&mut draft.state, before, history_limit, inputs.now);
+    run_facts::record_progress(&mut draft.state, inputs.now);
     if draft.is_current() {
         update_holds_and_alerts(draft);
         let has_new_hold = draft.state.header.held_for != before.header.held_for;
@@ -68,8 +69,10 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
     let new_alerts = new_alerts.map(|(key, cause)| (key.clone(), cause.describe(view))).collect();
     let firing_keys = firing_alerts.into_keys().collect();
 
-    let run = current_run(view.state, view.inputs).or(view.state.run());
+    let current = current_run(view.state, view.inputs);
+    let run = current.or(view.state.run());
     let hold = waiting.filter(WaitingOn::is_hold);
+    let held_run = current.filter(|_| hold.is_some()).map(|run| run.id);
     let hold = hold.map(|hold| HoldReport::of(view, &hold, run, header.held_for.as_ref()));
     // One field serves the catch-up and the earlier runs of a pipeline. If both hold, only the catch-up is reported.
     let last_reason = header.catch_up_held_for.as_ref();
@@ -81,6 +84,7 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
     };
     draft.state.header.held_for = hold.map(|hold| hold.emit(draft, None));
     draft.state.header.catch_up_held_for = other_hold.map(|hold| hold.emit(draft, earlier_run));
+    run_facts::record_holds(&mut draft.state, [held_run, earlier_run], draft.inputs.now);
     let header = &mut draft.state.header;
     header.alerts.raise(new_alerts, &draft.inputs.hub.labels, draft.inputs.now);
     header.alerts.resolve_others(&firing_keys, draft.inputs.now);

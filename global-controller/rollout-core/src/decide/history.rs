@@ -27,7 +27,7 @@ pub(super) fn update_history(
         // A run that was adopted after a store loss has no entry, or one of another revision with its number. Without
         // an entry, its generation is unknown, which the history writes as 0.
         if entry.is_none_or(|entry| entry.revision != run.revision) {
-            history.record_start(run, entry.map_or(0, |entry| entry.generation));
+            history.record_start(run, entry.map_or(0, |entry| entry.generation), None);
             history.runs.sort_by_key(|entry| entry.number);
         }
         let entry = history.runs.iter_mut().rfind(|entry| entry.number == run.number);

@@ -6,7 +6,7 @@ use crds::Reason;
 
 use super::build_run::build_run;
 use super::draft::Draft;
-use super::{advance, no_op, reject};
+use super::{advance, no_op, reject, run_facts};
 use crate::common::{RunId, format};
 use crate::holds::{may_follow_spec, may_start};
 use crate::model::{Cause, Effect, EventKind, Inputs, MemberPhase, RevisionEvent, Rollout, RolloutState, Run};
@@ -105,7 +105,9 @@ fn start_run(draft: &mut Draft<'_>, mut run: Run, rollout: &Rollout) {
     let state = &mut draft.state;
     state.header.runs_started = run.number;
     state.header.epoch = draft.inputs.recovery.as_ref().map_or(0, |recovery| recovery.epoch);
-    state.history.record_start(&run, rollout.generation);
+    state.header.labels.clone_from(&draft.inputs.hub.labels);
+    let facts = run_facts::initial_facts(&run, state);
+    state.history.record_start(&run, rollout.generation, Some(facts));
     let revision = run.revision.clone();
     state.runs.retain(|other| other.id != id);
     state.runs.push(run);

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crds::{IfMissing, Payload, Revision, RunOutcome};
+use crds::{IfMissing, Payload, Revision, RunFacts, RunOutcome};
 use serde::{Deserialize, Serialize};
 
 use crate::common::{RunNumber, Timestamp};
@@ -62,12 +62,15 @@ pub struct RunHistoryEntry {
     /// The name of the `RolloutStrategy` that the run followed. Unset for an inline strategy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub strategy: Option<String>,
+    /// What the run has done (rule 101). Unset if its start was not recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub facts: Option<RunFacts>,
 }
 
 impl History {
     /// Records the start of a run. Replaces an entry with the same number, which can be left over from before a store
     /// loss.
-    pub(crate) fn record_start(&mut self, run: &Run, generation: i64) {
+    pub(crate) fn record_start(&mut self, run: &Run, generation: i64, facts: Option<RunFacts>) {
         self.runs.retain(|entry| entry.number != run.number);
         self.runs.push(RunHistoryEntry {
             number: run.number,
@@ -80,6 +83,7 @@ impl History {
             expedited_by: None,
             authors: RunAuthors::default(),
             strategy: run.pipeline.strategy_name().map(str::to_owned),
+            facts,
         });
         self.record_payload(&run.revision, &run.payload);
     }

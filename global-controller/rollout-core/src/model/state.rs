@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 use crate::common::run_id::UNKNOWN_GENERATION;
 use crate::common::{MemberMap, MemberName, RolloutName, RunId, RunNumber, StageName, Timestamp};
 use crate::model::{
-    ActionLog, Alerts, Attempt, Cause, FailedClusters, History, Inputs, MemberPhase, MemberRecord, Prerequisites,
-    PulledBuilds, RevisionEvent, RevisionOrigin, RevisionPhase, Revisions, RolledBackImages, Run, RunPhase, SeenSpec,
+    ActionLog, Alerts, Attempt, Cause, FailedClusters, History, Inputs, MemberPhase, MemberRecord, OwnerLabels,
+    Prerequisites, PulledBuilds, RevisionEvent, RevisionOrigin, RevisionPhase, Revisions, RolledBackImages, Run,
+    RunPhase, SeenSpec,
 };
 
 /// The maximum number of superseded runs that are kept. Each has a copy of its payload and its pipeline.
@@ -45,6 +46,9 @@ pub struct Header {
     pub name: RolloutName,
     /// The rollout's `metadata.uid`.
     pub uid: String,
+    /// The rollout's labels when its latest run started. The history needs them after a deletion too (rule 101).
+    #[serde(skip_serializing_if = "OwnerLabels::is_empty")]
+    pub labels: OwnerLabels,
     /// The number of the latest run, or `NONE` before the first.
     pub runs_started: RunNumber,
     /// The number of the last run that has ended other than by being superseded, or `NONE`. It never decreases.

@@ -300,6 +300,7 @@ fn normalize(state: &mut RolloutState) {
         run_record.finished_at = run_record.finished_at.map(|_| NOW);
         run_record.reason.clear();
         run_record.authors = rollout_core::RunAuthors::default();
+        run_record.facts = None;
     }
     let latest = history.runs.last().map(|run_record| run_record.revision.clone());
     history.payloads.retain(|name, _| latest.as_ref() == Some(name) || is_kept(name));

@@ -100,6 +100,7 @@ mod revision_pods;
 mod rollback;
 mod rollback_completion;
 mod rolled_back_images;
+mod run_facts;
 mod stages;
 mod status;
 mod steps;

@@ -104,6 +104,7 @@ fn deleted_keys_leave_no_entries() {
         expedited_by: None,
         authors: rollout_core::RunAuthors::default(),
         strategy: None,
+        facts: None,
     };
     mirror.apply(&put(keys::history("u"), &[&past_run]), 1);
     mirror.apply(&put(keys::payload("u", &revision), &payload), 1);

@@ -66,6 +66,7 @@ fn populated_metrics() -> Metrics {
         expedited_by: None,
         authors: rollout_core::RunAuthors::default(),
         strategy: None,
+        facts: None,
     };
     metrics.rollouts.record_outcomes("checkout", &[run(None)], &[run(Some(crds::RunOutcome::Succeeded))]);
     metrics

@@ -618,6 +618,7 @@ mod tests {
             expedited_by: None,
             authors: rollout_core::RunAuthors::default(),
             strategy: None,
+            facts: None,
         };
         let mut before = None;
         for after in [Some(RunOutcome::Succeeded), Some(RunOutcome::Succeeded), None, Some(RunOutcome::RolledBack)] {

@@ -89,6 +89,7 @@ fn finished_run_in(namespace: &str, name: &str, number: i64) -> Op {
         expedited_by: None,
         authors: rollout_core::RunAuthors::default(),
         strategy: None,
+        facts: None,
     });
     history::record_finished_runs(&before, &after).unwrap().unwrap()
 }
@@ -121,6 +122,33 @@ async fn team_sees_and_plans_only_the_rollouts_of_its_namespaces() {
         let list = api_request("runs?rollout=r").bearer(user).send(&routes).await.json();
         assert_eq!(list["runs"].as_array().unwrap().len(), runs, "{user}");
         assert_eq!(api_request("runs/r/1").bearer(user).send(&routes).await.status, status, "{user}");
+    }
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_101_report_has_only_the_releases_that_the_user_may_read() {
+    // Both rollouts have been deleted.
+    let records = vec![finished_run_in("pay", "billing", 1), finished_run_in("shop", "cart", 2)];
+    let (replica, routes) = setup(AccessMode::Login, records).await;
+    let client = axum::extract::ConnectInfo("10.0.0.7:5".parse::<std::net::SocketAddr>().unwrap());
+    let routes = routes.layer(axum::Extension(client));
+    for (user, query, expected) in [
+        ("ada", "", vec!["billing", "cart"]),
+        ("ada", "by=namespace&rollout=cart", vec!["shop"]),
+        ("ada", "sinceSeconds=60", vec![]),
+        ("shop", "", vec!["cart"]),
+        ("shop", "namespace=pay", vec![]),
+        ("una", "", vec![]),
+    ] {
+        let report = api_request(&format!("report?{query}")).bearer(user).send(&routes).await.json();
+        let rows = report["rows"].as_array().unwrap();
+        let names: Vec<&str> = rows.iter().map(|row| row["name"].as_str().unwrap()).collect();
+        assert_eq!(names, expected, "{user} {query}");
+        assert_eq!(report["total"]["releases"], expected.len(), "{user} {query}");
+    }
+    for query in ["by=a%20b", "selector=%3D", "sinceSeconds=-1", "other=1"] {
+        assert_eq!(api_request(&format!("report?{query}")).bearer("ada").send(&routes).await.status, 400, "{query}");
     }
     replica.close().await;
 }

@@ -120,13 +120,19 @@ fn agent_gap(mirror: &Mirror, cluster: &str, exists: bool) -> Option<ChangeGap> 
 }
 
 fn store_gap(mirror: &Mirror, since: Timestamp) -> Option<ChangeGap> {
+    let reset = describe_store_reset(mirror, since)?;
+    Some(gap("StoreReset", &format!("{reset}, so earlier changes may be missing")))
+}
+
+/// Says when the store was created or restored, if that was at or after `since`.
+pub(super) fn describe_store_reset(mirror: &Mirror, since: Timestamp) -> Option<String> {
     let recovery = mirror.recovery.filter(|recovery| recovery.at >= since)?;
     let event = match recovery.cause {
         RecoveryCause::Rebuilt => "created",
         RecoveryCause::Restored | RecoveryCause::Rewound => "restored to an earlier state",
     };
     let at = recovery.at.to_time().0;
-    Some(gap("StoreReset", &format!("The controller's store was {event} at {at}, so earlier changes may be missing")))
+    Some(format!("The controller's store was {event} at {at}"))
 }
 
 fn visibility_gap(visibility: &Visibility) -> Option<ChangeGap> {

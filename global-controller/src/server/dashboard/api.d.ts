@@ -79,6 +79,21 @@ interface HistoryPage {
   payloads: Record<string, { images?: Record<string, string>; objects?: object[] }>;
 }
 
+/** The counts of a group of releases. See `crds/src/api/report.rs`. */
+interface ReleaseCounts {
+  releases: number;
+  succeeded: number;
+  stopped: number;
+  stoppedByStage: Record<string, number>;
+  stoppedAfterSuccess: number;
+  superseded: number;
+  inProgress: number;
+  likelyFalseAlarms: number;
+  likelyMisses: number;
+  heldSeconds: number;
+  medianSecondsToProduction: number | null;
+}
+
 /** The elements of index.html that are more than an `HTMLElement` to the scripts. */
 interface ElementsById {
   "action-cancel": HTMLButtonElement;
@@ -91,6 +106,8 @@ interface ElementsById {
   columns: HTMLSelectElement;
   history: HTMLDetailsElement;
   namespace: HTMLSelectElement;
+  "report-by": HTMLSelectElement;
+  "report-since": HTMLSelectElement;
   "rollout-clusters": HTMLAnchorElement;
   "rollout-run": HTMLAnchorElement;
   search: HTMLInputElement;

@@ -22,6 +22,7 @@ import {
 } from "./common.js";
 import { drawHistory } from "./history.js";
 import { drawPage } from "./pages.js";
+import { drawReport } from "./report.js";
 import { drawEvidence, showRun } from "./run.js";
 import { checkConnection, stream, watch } from "./stream.js";
 
@@ -40,6 +41,8 @@ function routeFromUrl() {
   const { view, rollout, cluster, run, since, focus, ...query } = currentView();
   // The run page loads its own data, and needs a stream only for the header.
   if (run) return { page: "run", tab: "rollouts", title: "Run", path: "rollouts", query: { limit: "1" } };
+  // So does the report.
+  if (view === "report") return { page: view, tab: view, title: "Report", path: "rollouts", query: { limit: "1" } };
   if (rollout)
     return { page: "rollout", tab: "rollouts", title: rollout, path: `rollouts/${encodeURIComponent(rollout)}`, query };
   if (cluster)
@@ -100,9 +103,10 @@ function draw() {
   if (isRejected) setText(byId("members-summary"), "unknown");
   drawHeader(data?.fleet);
   drawFreezes(isRejected ? null : stream.time?.freezes);
-  drawPage(route.page, route.page === "run" ? null : data);
+  drawPage(route.page, ["run", "report"].includes(route.page) ? null : data);
   if (route.page === "run") drawEvidence();
   drawChanges(data?.cluster?.name);
+  drawReport(route.page === "report" && Boolean(data));
   drawHistory();
   setData(document.body, { connection: stream.connection, page: data ? route.page : "" });
   if (page && route.page !== "run") setData(document.body, { ready: true });

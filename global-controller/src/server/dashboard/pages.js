@@ -114,7 +114,7 @@ function drawResults(name, data) {
 }
 
 // `options` holds pairs of a label and a value.
-function fillSelect(select, options, selected) {
+export function fillSelect(select, options, selected) {
   const key = [selected, ...options].join();
   if (select.dataset.shown === key) return;
   select.dataset.shown = key;

@@ -525,6 +525,7 @@ mod tests {
             expedited_by: None,
             authors: RunAuthors::default(),
             strategy: None,
+            facts: None,
         });
         let history: Vec<_> = entries.collect();
         for (number, expected) in

@@ -22,6 +22,7 @@ fn state_after_runs(name: &str, uid: &str, runs: i64) -> RolloutState {
         expedited_by: None,
         authors: rollout_core::RunAuthors::default(),
         strategy: None,
+        facts: None,
     }));
     state
 }

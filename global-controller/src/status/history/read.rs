@@ -41,6 +41,8 @@ pub(crate) fn run_record(state: &RolloutState, run: &RunHistoryEntry) -> RunReco
         payload: history.payloads.get(&run.revision).map(payload_lines).unwrap_or_default(),
         scopes: state.scopes_of(&run.revision),
         members: if has_plan { state.plan.len() } else { 0 },
+        labels: header.labels.entries().map(|(key, value)| (key.clone(), value.clone())).collect(),
+        facts: run.facts.clone(),
     }
 }
 
@@ -57,6 +59,7 @@ pub(crate) fn to_api_run(state: &RolloutState, run: &RunHistoryEntry) -> crds::R
         expedited_by,
         authors,
         strategy,
+        facts: _,
     } = run;
     crds::RunSummary {
         run: number.get(),
@@ -339,7 +342,7 @@ async fn read_rounds(
     Ok(sampled)
 }
 
-fn history_gaps(page: &JournalPage, unreadable_records: usize) -> HistoryGaps {
+pub(super) fn history_gaps(page: &JournalPage, unreadable_records: usize) -> HistoryGaps {
     let describe = |limit| match limit {
         ExceededLimit::Age => "it was older than store.history.days",
         ExceededLimit::Bytes => "the history exceeded store.history.maxMebibytes",
