@@ -2,6 +2,7 @@
 //! deleted.
 
 pub mod changes;
+mod report;
 
 use crds::{Phase, RunDetails, RunList, RunOutcome};
 use e2e::harness::TestDir;
@@ -124,6 +125,11 @@ const SHOWS_ROLLBACK: &str = "const chart = document.querySelector('#rollout-cha
         && ['before', 'after'].every((period) => chart.dataset.ranges.includes(period))
         && document.querySelectorAll('.step [data-state=rolledBack]').length === 1;";
 
+/// The report has a row for the namespace, with its releases, successes and stops.
+const SHOWS_REPORT: &str = "const cells = [...document.querySelectorAll('#report-rows tr > *')];
+    return document.getElementById('report-region').checkVisibility()
+        && cells.slice(0, 4).map((cell) => cell.textContent).join() === 'shop,2,1,1';";
+
 async fn check_pages(playground: &Playground, dir: &std::path::Path, theme: Theme, uid: &str) -> Vec<String> {
     let mut violations = Vec::new();
     let browser = Browser::open_with(dir, theme).await;
@@ -140,12 +146,16 @@ async fn check_pages(playground: &Playground, dir: &std::path::Path, theme: Them
             ("matrix", "view=matrix".to_owned()),
             ("rollout", "rollout=checkout".to_owned()),
             ("clusters", "view=clusters".to_owned()),
+            ("report", "view=report&by=namespace".to_owned()),
             ("cluster", format!("cluster={}", playground.member_names()[0])),
         ] {
             browser.page.goto(&format!("{url}#{fragment}")).await.unwrap();
             browser.wait_until(page, &format!("return document.body.dataset.page === '{page}';")).await;
             if page == "rollout" {
                 browser.wait_until("the evidence of the rollback", SHOWS_ROLLBACK).await;
+            }
+            if page == "report" {
+                browser.wait_until("two releases, of which one was stopped", SHOWS_REPORT).await;
             }
             if page == "cluster" {
                 let script =

@@ -114,6 +114,7 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
             "/api/v1/receivers",
             "/api/v1/images",
             "/api/v1/matrix",
+            "/api/v1/report",
             "/api/v1/runs",
             "/api/v1/runs/{uid}/{run}",
         ]
