@@ -37,6 +37,8 @@ struct Count {
     seconds: f64,
     /// How long the pod has served.
     age: Duration,
+    /// The tag of its image.
+    tag: String,
 }
 
 impl Count {
@@ -79,6 +81,7 @@ impl Counters {
                     } else {
                         count.add(behavior.requests_per_second * share, behavior, &mut self.random);
                     }
+                    count.tag.clone_from(tag);
                     self.counts.insert(key, count);
                 }
             }
@@ -86,14 +89,22 @@ impl Counters {
     }
 
     /// Renders the counters. As in the Prometheus client libraries, a series appears with its first request.
+    ///
+    /// A pod that has counted none shows only in `kube_pod_container_info`, the series of kube-state-metrics.
     pub(super) fn render(&self) -> String {
         let mut text = "# HELP http_requests_total Requests simulated by the playground.\n\
                         # TYPE http_requests_total counter\n"
             .to_owned();
         let mut durations = "# TYPE http_request_duration_seconds summary\n".to_owned();
+        let mut containers = "# TYPE kube_pod_container_info gauge\n".to_owned();
         for ([member, workload, pod], count) in &self.counts {
-            let labels =
-                format!(r#"cluster="{member}",namespace="{}",workload="{workload}",pod="{pod}""#, samples::NAMESPACE);
+            let scope = format!(r#"cluster="{member}",namespace="{}""#, samples::NAMESPACE);
+            let image = samples::image(workload, &count.tag);
+            let _ = writeln!(
+                containers,
+                r#"kube_pod_container_info{{{scope},pod="{pod}",container="app",image="{image}"}} 1"#
+            );
+            let labels = format!(r#"{scope},workload="{workload}",pod="{pod}""#);
             let (total, client_errors) = (count.total.floor(), count.client_errors.floor());
             let redirects = count.redirects.floor();
             let successful = total - count.failed - client_errors - redirects;
@@ -110,7 +121,7 @@ impl Counters {
                 let _ = writeln!(durations, "http_request_duration_seconds_count{{{labels}}} {total}");
             }
         }
-        text + &durations
+        text + &durations + &containers
     }
 }
 
@@ -154,6 +165,20 @@ mod tests {
         let values = rendered_values(&counters);
         assert_eq!(values[..2], [10_000, 10_000]);
         assert!((900..1100).contains(&values[3]), "{values:?}");
+    }
+
+    #[test]
+    fn pod_without_requests_shows_its_image() {
+        let mut counters = Counters::default();
+        let rules = Rules::from([("*".to_owned(), Rule { rps: Some(0.0), ..Rule::NONE })]);
+        counters.advance(&fleet(&["v2"]), &rules, Duration::from_secs(2));
+        let text = counters.render();
+        let series: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
+        let labels = r#"cluster="member-1",namespace="shop",pod="pod-v2",container="app""#;
+        assert_eq!(
+            series,
+            [format!(r#"kube_pod_container_info{{{labels},image="registry.example.com/checkout:v2"}} 1"#)]
+        );
     }
 
     #[test]

@@ -49,7 +49,7 @@ pub struct Rule {
     /// the pods hang: they are scraped, but count no requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rps: Option<f64>,
-    /// If true, the pods expose no series at all. Defaults to false.
+    /// If true, the pods expose no request series at all. Defaults to false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub silent: Option<bool>,
     /// If set, the rule applies only to pods that have served for this many seconds, as with a leak.
