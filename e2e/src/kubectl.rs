@@ -38,6 +38,17 @@ pub struct Output {
     pub stderr: String,
 }
 
+impl From<std::process::Output> for Output {
+    fn from(output: std::process::Output) -> Self {
+        Self {
+            success: output.status.success(),
+            code: output.status.code(),
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        }
+    }
+}
+
 impl Kubectl {
     /// Creates a runner for the kubectl at `binary` that uses `kubeconfig`.
     pub fn new(binary: &Path, kubeconfig: &Path) -> Self {
@@ -78,12 +89,7 @@ impl Kubectl {
         };
         let work = async { tokio::join!(feed, child.wait_with_output()).1 };
         let output = tokio::time::timeout(DEADLINE, work).await.context("kubectl timed out after 2m")??;
-        Ok(Output {
-            success: output.status.success(),
-            code: output.status.code(),
-            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
-            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-        })
+        Ok(output.into())
     }
 
     /// Starts a long-running command and returns it with its first line of output. Dropping the child kills it.

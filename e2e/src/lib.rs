@@ -19,6 +19,7 @@ pub mod demo;
 pub mod disk;
 pub mod fixture;
 pub mod harness;
+pub mod history;
 pub mod image_watch;
 pub mod kubeconfig;
 pub mod kubectl;

@@ -51,6 +51,11 @@ pub struct PrometheusSetup<'a> {
 impl Prometheus {
     /// Writes the configuration and reserves a port. Does not start the process.
     pub fn prepare(assets: &Assets, setup: &PrometheusSetup<'_>) -> Result<Self> {
+        Self::prepare_with_flags(assets, setup, &[])
+    }
+
+    /// Like [`Self::prepare`], with further command-line flags.
+    pub(crate) fn prepare_with_flags(assets: &Assets, setup: &PrometheusSetup<'_>, flags: &[&str]) -> Result<Self> {
         let PrometheusSetup { dir, logs, targets, web } = setup;
         disk::create_dir(dir)?;
         let port = Port::reserve()?;
@@ -63,6 +68,7 @@ impl Prometheus {
             .arg("--storage.tsdb.path")
             .arg(dir.join("data"))
             .arg("--web.enable-admin-api")
+            .args(flags)
             .args(["--web.listen-address", &address, "--web.external-url", &url, "--log.level", "warn"]);
         let mut ready = Readiness::Http { url: format!("{url}/-/ready"), ca: None };
         if let Some(web) = web {
