@@ -22,11 +22,21 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-e2e test-long test-real test-others test-release verify fix docs screenshots recording release publish bases fixture fuzz deny \
-	bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-scale bench-agent
+.PHONY: help plugin replay-demo demo test test-e2e test-long test-real test-others test-release verify fix docs screenshots recording release publish bases fixture fuzz deny \
+	bench bench-store bench-journal bench-decide bench-gates bench-rounds bench-scale bench-agent bench-replay
 
 help: ## List the targets
 	@awk -F ': .*## ' '/^[a-z-]+: .*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+plugin: ## Build only the kubectl plugin, which needs Rust and a C compiler
+	$(CARGO) build --release --locked --package kubectl-clusterrollout --bin kubectl-clusterrollout
+	@echo 'The plugin is $(abspath $(TARGET))/release/kubectl-clusterrollout. To put it on the PATH, run:'
+	@echo
+	@echo '  export PATH="$(abspath $(TARGET))/release:$$PATH"'
+
+replay-demo: ## Replay a generated history of releases from a local Prometheus, without any cluster (ONCE=1 exits afterward)
+	$(CARGO) build --workspace --bin replay-demo --bin kubectl-clusterrollout --locked
+	@$(if $(ONCE),ONCE='$(ONCE)') '$(TARGET)/debug/replay-demo' --plugin '$(TARGET)/debug/kubectl-clusterrollout' --html '$(TARGET)/replay.html'
 
 # Builds only the demo binary, which then builds the other binaries and the cluster tools in parallel.
 demo: ## Run a live rollout across real local clusters (ONCE=1 exits afterward)
@@ -151,3 +161,8 @@ bench-agent: ## Compare the memory and CPU usage of an idle agent with Open Clus
 	$(CARGO) build --release --workspace --bins --locked
 	$(CARGO) build --release --workspace --locked --example bench_agent
 	'$(TARGET)/release/examples/bench_agent'
+
+# Only the plugin is measured, so the benchmark itself is not optimized. Its histories stay in target/bench for later runs.
+bench-replay: $(if $(PLUGIN),,plugin) ## Measure the replay of 1,000 releases (ARGS=--victoria-metrics: on that server; PLUGIN=FILE: of that binary)
+	$(CARGO) build --workspace --locked --example bench_replay
+	'$(TARGET)/debug/examples/bench_replay' --plugin '$(or $(PLUGIN),$(TARGET)/release/kubectl-clusterrollout)' --dir '$(CURDIR)/target/bench' $(ARGS)

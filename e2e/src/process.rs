@@ -331,10 +331,19 @@ pub fn cpu_seconds(pid: &str) -> Result<f64> {
 
 /// Returns the resident memory of a process, in KiB.
 pub fn resident_kibibytes(pid: u32) -> Result<u64> {
+    read_status_number(pid, "VmRSS:")
+}
+
+/// Returns the most resident memory that a running process has had, in KiB.
+pub fn peak_resident_kibibytes(pid: u32) -> Result<u64> {
+    read_status_number(pid, "VmHWM:")
+}
+
+fn read_status_number(pid: u32, field: &str) -> Result<u64> {
     let file = format!("/proc/{pid}/status");
     let status = std::fs::read_to_string(&file).with_context(|| format!("failed to read {file}"))?;
-    let number = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next()?.parse().ok());
-    number.with_context(|| format!("{file} has no VmRSS entry"))
+    let number = status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().next()?.parse().ok());
+    number.with_context(|| format!("{file} has no entry \"{field}\""))
 }
 
 /// Returns the last lines of a log, or an empty string if it is missing.
