@@ -1,4 +1,4 @@
-//! Runs gates in MetricsQL against a real VictoriaMetrics with its default settings.
+//! Runs gates in MetricsQL, and a replay, against a real VictoriaMetrics with its default settings.
 //!
 //! Run with `make test-others`, which builds VictoriaMetrics.
 
@@ -11,10 +11,12 @@ use std::time::Instant;
 
 use axum::Router;
 use common::gates::{manifest, run};
+use common::past::Past;
 use common::{apply, assert_contains_all, start_fleet, stop_fleet, wait_for_status};
 use crds::Phase;
 use e2e::assets::{Assets, Tool};
 use e2e::harness::TestDir;
+use e2e::history::{Backend, History, Spec};
 use e2e::part::{Part, Readiness};
 use e2e::playground::Options;
 use e2e::ports::Port;
@@ -86,4 +88,10 @@ async fn metricsql_gates_pass_and_fail() {
     assert_eq!(held.counts.healthy, 0);
     stop_fleet(playground).await;
     server.stop().await;
+}
+
+#[tokio::test]
+async fn rule_100_replay_finds_and_judges_the_releases_of_a_history() {
+    let past = Past::load(Backend::VictoriaMetrics, vec![History::generate(Spec::new("shop", 1))]).await;
+    past.assert_replayed("shop", &[]).await;
 }

@@ -4,7 +4,7 @@
 //! The tests mostly wait for query windows to pass, so they run at the same time, each with its own workload.
 
 mod lost_requests;
-mod service;
+pub mod service;
 
 use std::time::Duration;
 
@@ -18,14 +18,14 @@ use crate::common::shared::{Group, SharedFleet};
 use crate::common::{EAST, MARS, WEST, assert_contains_all, kubectl_on, status, wait_for_describe};
 use service::{MEMBERS, Service, reason_of};
 
-/// Enough fakes for a wave of ten. No other tests use this fleet, because they would wait minutes for their turn.
+/// Enough fakes for a wave of ten. Only the tests of [`RELEASES`] use this fleet, because others would wait minutes for their turn.
 static FLEET: SharedFleet = SharedFleet::new("harmful", |dir| Options {
     fakes: 10,
     ..Options::new(dir, 3, 1).named(&MEMBERS).with_prometheus()
 });
-static RELEASES: Group = Group::new(&FLEET);
+pub static RELEASES: Group = Group::new(&FLEET);
 
-const HANG: Rule = Rule { rps: Some(0.0), ..Rule::NONE };
+pub const HANG: Rule = Rule { rps: Some(0.0), ..Rule::NONE };
 const ERRORS: Rule = Rule { error_permille: Some(300.0), ..Rule::NONE };
 const OUTAGE: Rule = Rule { error_permille: Some(1000.0), ..Rule::NONE };
 /// Lasts from the first new pod on any member until all pods have the same tag again.

@@ -92,6 +92,7 @@ mod recreation;
 mod released;
 mod releases;
 mod render;
+mod replay;
 mod required_analysis;
 mod rings;
 mod rollback;

@@ -20,6 +20,7 @@ mod invariants;
 pub mod inventories;
 pub mod local_dashboard;
 mod memory;
+pub mod past;
 pub mod pods;
 pub mod receiver;
 pub mod registry;
