@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use analysis_provider::Provider;
 use crds::{QueryResult, RequestOutcome};
-use prometheus_query::{Address, QueryFailure, QueryOutput, QueryRequest, ServerHealth, send_query};
-use server_client::{CredentialPurpose, RequestError, RequestSetup, Secrets, Server, ServerClient};
+use prometheus_query::{Address, QueryFailure, QueryOutput, QueryRequest, ServerHealth};
+use server_client::{CredentialPurpose, Secrets, Server, ServerClient};
+use tokio::time::Instant;
 
 /// The maximum number of series per result, which matches the hub's limit.
 const MAX_SERIES: usize = 1_000;
@@ -52,14 +53,13 @@ impl std::fmt::Debug for PrometheusProvider {
 
 impl<'q> Provider<MetricQuery<'q>> for PrometheusProvider {
     async fn start(&self, query: &MetricQuery<'q>) -> QueryResult {
-        let response = match tokio::time::timeout(query.timeout, self.query(query)).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(RequestError::Outage(reason))) => QueryOutput::Failed(QueryFailure::Unreachable(reason)),
-            Ok(Err(RequestError::Misconfigured(reason))) => {
+        let response = match self.query(query).await {
+            Ok(response) => response,
+            Err(QueryFailure::Misconfigured(reason)) => {
                 let reason = format!("the agent cannot query Prometheus: {reason}");
                 return QueryResult::Failed(crds::shorten_message(&reason, MAX_MESSAGE_CHARS));
             }
-            Err(_) => QueryOutput::Failed(QueryFailure::Timeout),
+            Err(failure) => QueryOutput::Failed(failure),
         };
         match (response, query.wanted) {
             (QueryOutput::Vector(series), ResultKind::Requests) => RequestOutcome::count_requests(&series),
@@ -78,24 +78,15 @@ impl PrometheusProvider {
         Self { url, client: ServerClient::new(&server, Secrets::none(), CredentialPurpose::Prometheus) }
     }
 
-    /// Sends a query, and repeats it once if the server rejects credentials for which there are newer ones.
-    async fn query(&self, query: &MetricQuery<'_>) -> Result<QueryOutput, RequestError> {
-        let setup = self.client.authorize().await?;
-        let response = self.send(&setup, query).await;
-        let QueryOutput::Failed(QueryFailure::Http { status, .. }) = response else { return Ok(response) };
-        match self.client.renew_if_rejected(&setup, status).await? {
-            Some(renewed) => Ok(self.send(&renewed, query).await),
-            None => Ok(response),
-        }
-    }
-
-    async fn send(&self, RequestSetup { client, headers }: &RequestSetup, query: &MetricQuery<'_>) -> QueryOutput {
+    /// Sends a query. Fails if the certificates or credentials cannot be loaded.
+    async fn query(&self, query: &MetricQuery<'_>) -> Result<QueryOutput, QueryFailure> {
         let request = QueryRequest { query: query.text, at_millis: query.at_millis, range: None };
-        let (response, health) = send_query(client.clone(), &self.url, headers.clone(), request, query.timeout).await;
+        let deadline = Instant::now() + query.timeout;
+        let (response, health) = self.client.query(&self.url, request, query.timeout, deadline).await?;
         if health != ServerHealth::Healthy {
             tracing::warn!(query = query.text, ?response, "Prometheus query failed");
         }
-        response
+        Ok(response)
     }
 }
 

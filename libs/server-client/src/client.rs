@@ -1,5 +1,8 @@
 //! The client of one configured server, with its TLS settings, headers and credentials.
 
+use std::time::Duration;
+
+use prometheus_query::{Address, AttemptResult, QueryFailure, QueryOutput, QueryRequest, send_query};
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use reqwest::{Client, RequestBuilder, Response};
 use tokio::time::Instant;
@@ -50,6 +53,32 @@ impl ServerClient {
         }
     }
 
+    /// Sends a Prometheus query to `address`, with the same headers and renewal as [`Self::send`]. Each request gets `timeout`,
+    /// and everything ends at `deadline`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the certificates or credentials cannot be loaded. A query that was sent and failed is `Ok`.
+    pub async fn query(
+        &self,
+        address: &Address,
+        request: QueryRequest<'_>,
+        timeout: Duration,
+        deadline: Instant,
+    ) -> Result<AttemptResult, QueryFailure> {
+        let send = |setup: &RequestSetup| {
+            let time_limit = timeout.min(deadline.saturating_duration_since(Instant::now()));
+            send_query(setup.client.clone(), address, setup.headers.clone(), request, time_limit)
+        };
+        let first = await_credentials(self.authorize(), deadline).await?;
+        let outcome = send(&first).await;
+        let QueryOutput::Failed(QueryFailure::Http { status, .. }) = outcome.0 else { return Ok(outcome) };
+        match await_credentials(self.renew_if_rejected(&first, status), deadline).await? {
+            Some(renewed) => Ok(send(&renewed).await),
+            None => Ok(outcome),
+        }
+    }
+
     /// Checks that the credentials can be loaded, and that both sides accept each other's certificates.
     pub async fn check_connection(&self) -> Result<(), RequestError> {
         Ok(self.connection.check_tls(&self.authorize().await?.client).await?)
@@ -66,11 +95,7 @@ impl ServerClient {
     }
 
     /// Reloads the credentials if the HTTP `status` rejects them, and returns them if they differ from `used`.
-    pub async fn renew_if_rejected(
-        &self,
-        used: &RequestSetup,
-        status: u16,
-    ) -> Result<Option<RequestSetup>, RequestError> {
+    async fn renew_if_rejected(&self, used: &RequestSetup, status: u16) -> Result<Option<RequestSetup>, RequestError> {
         // Some proxies respond to an expired token with 403.
         if !matches!(status, 401 | 403) {
             return Ok(None);
@@ -81,5 +106,17 @@ impl ServerClient {
         }
         let renewed = self.authorize().await?;
         Ok((renewed.headers != used.headers).then_some(renewed))
+    }
+}
+
+async fn await_credentials<T>(
+    loading: impl Future<Output = Result<T, RequestError>>,
+    deadline: Instant,
+) -> Result<T, QueryFailure> {
+    match tokio::time::timeout_at(deadline, loading).await {
+        Ok(Ok(loaded)) => Ok(loaded),
+        Ok(Err(RequestError::Outage(message))) => Err(QueryFailure::Unreachable(message)),
+        Ok(Err(RequestError::Misconfigured(message))) => Err(QueryFailure::Misconfigured(message)),
+        Err(_) => Err(QueryFailure::Unreachable("timed out waiting for credentials".to_owned())),
     }
 }

@@ -4,14 +4,14 @@
 
 use std::time::Duration;
 
-use prometheus_query::{AttemptResult, QueryFailure, QueryOutput, QueryRequest, ServerHealth, send_query};
+use prometheus_query::{QueryFailure, QueryOutput, QueryRequest, ServerHealth};
 use tokio::time::Instant;
 
 use crate::analysis::permits::{QueueProgress, SourcePermits};
 use crate::common::backoff::Backoff;
 use crate::common::metrics::QueryMetrics;
 use crate::config::{Server, SourceConfig};
-use server_client::{CredentialPurpose, RequestError, RequestSetup, Secrets, ServerClient};
+use server_client::{CredentialPurpose, Secrets, ServerClient};
 
 /// Backoff before the first retry. It doubles for each further retry.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
@@ -90,11 +90,11 @@ impl Source {
         let mut backoff = Backoff::new(INITIAL_BACKOFF, Duration::MAX);
         let mut retries_left = self.config.retries;
         loop {
-            let setup = match await_credentials(self.client.authorize(), deadline).await {
-                Ok(ready) => ready,
+            let attempt = self.client.query(&self.config.address, request, self.config.timeout, deadline).await;
+            let (response, health) = match attempt {
+                Ok(attempt) => attempt,
                 Err(failure) => return QueryOutput::Failed(failure),
             };
-            let (response, health) = self.attempt(&setup, request, deadline).await;
             let delay = backoff.next_delay();
             if health == ServerHealth::Healthy || retries_left == 0 || Instant::now() + delay >= deadline {
                 return response;
@@ -102,36 +102,5 @@ impl Source {
             retries_left -= 1;
             tokio::time::sleep(delay).await;
         }
-    }
-
-    /// Sends the query, and repeats it once if the server rejects credentials for which there are newer ones.
-    async fn attempt(&self, setup: &RequestSetup, request: QueryRequest<'_>, deadline: Instant) -> AttemptResult {
-        let outcome = self.send(setup, request, deadline).await;
-        let QueryOutput::Failed(QueryFailure::Http { status, .. }) = outcome.0 else {
-            return outcome;
-        };
-        match await_credentials(self.client.renew_if_rejected(setup, status), deadline).await {
-            Ok(Some(renewed)) => self.send(&renewed, request, deadline).await,
-            Ok(None) => outcome,
-            Err(failure) => (QueryOutput::Failed(failure), outcome.1),
-        }
-    }
-
-    async fn send(&self, setup: &RequestSetup, request: QueryRequest<'_>, deadline: Instant) -> AttemptResult {
-        let RequestSetup { client, headers } = setup;
-        let attempt_timeout = self.config.timeout.min(deadline.saturating_duration_since(Instant::now()));
-        send_query(client.clone(), &self.config.address, headers.clone(), request, attempt_timeout).await
-    }
-}
-
-async fn await_credentials<T>(
-    loading: impl Future<Output = Result<T, RequestError>>,
-    deadline: Instant,
-) -> Result<T, QueryFailure> {
-    match tokio::time::timeout_at(deadline, loading).await {
-        Ok(Ok(loaded)) => Ok(loaded),
-        Ok(Err(RequestError::Outage(message))) => Err(QueryFailure::Unreachable(message)),
-        Ok(Err(RequestError::Misconfigured(message))) => Err(QueryFailure::Misconfigured(message)),
-        Err(_) => Err(QueryFailure::Unreachable("timed out waiting for credentials".to_owned())),
     }
 }
