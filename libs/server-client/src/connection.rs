@@ -115,5 +115,5 @@ impl TlsFiles {
 }
 
 async fn read_file(path: &Path) -> Result<Vec<u8>, Error> {
-    tokio::fs::read(path).await.map_err(|source| Error::Read { path: path.to_owned(), source })
+    crate::files::read(path).await.map_err(|source| Error::Read { path: path.to_owned(), source })
 }

@@ -206,7 +206,9 @@ async fn read_trimmed(path: &Path) -> Result<String, Error> {
     if tokio::fs::metadata(path).await.map_err(read_error)?.len() > MAX_BYTES {
         return Err(Error::TooLarge { path: path.to_owned() });
     }
-    Ok(tokio::fs::read_to_string(path).await.map_err(read_error)?.trim_end_matches(['\r', '\n']).to_owned())
+    let bytes = crate::files::read(path).await.map_err(read_error)?;
+    let text = String::from_utf8(bytes).map_err(|_| Error::InvalidCharacters)?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 #[cfg(test)]
