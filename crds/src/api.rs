@@ -1,6 +1,7 @@
 //! Requests and responses of the controller's `/api/v1`.
 
 pub(crate) mod changes;
+pub(crate) mod charts;
 pub(crate) mod diff;
 pub(crate) mod health;
 pub(crate) mod history;

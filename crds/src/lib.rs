@@ -24,6 +24,7 @@ mod v1alpha1;
 pub mod yaml;
 
 pub use api::changes::*;
+pub use api::charts::judge_rounds;
 pub use api::diff::{ObjectChange, ObjectDiff, PlannedDiff};
 pub use api::health::{CertificateValidity, ControllerHealth, SourceData, SourceHealth};
 pub use api::history::{RolloutHistory, RunOutcome, RunSummary};

@@ -34,6 +34,13 @@ pub fn is_dns_part(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(is_allowed) && !text.starts_with('-') && !text.ends_with('-')
 }
 
+/// Returns true if a user may name the text as the Prometheus label of a cluster, a namespace or a pod. It becomes a part of queries.
+pub fn is_series_label(text: &str) -> bool {
+    text.len() <= MAX_LABEL_KEY_BYTES
+        && text.starts_with(|letter: char| letter.is_ascii_alphabetic())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_./-".contains(&byte))
+}
+
 /// Returns true if the text is a valid key of a Kubernetes label or annotation: `[DNS_SUBDOMAIN/]NAME`.
 pub fn is_label_key(text: &str) -> bool {
     let (prefix, name) = text.split_once('/').map_or((None, text), |(prefix, name)| (Some(prefix), name));

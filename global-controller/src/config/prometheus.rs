@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crds::{MAX_LABEL_KEY_BYTES, MAX_NAME_BYTES, QueryLanguage, is_dns_label};
+use crds::{MAX_NAME_BYTES, QueryLanguage, is_dns_label};
 use prometheus_query::Address;
 use reqwest::Url;
 use rollout_core::SourceLabels;
@@ -200,8 +200,7 @@ fn check_labels(
     let defaults = SourceLabels::default();
     let mut check_name = |field: &str, name: Option<String>, default: String| {
         let name = name.unwrap_or(default);
-        let is_valid = is_label_name(&name) && name.starts_with(|char: char| char.is_ascii_alphabetic());
-        problems.require(is_valid, &format!("{path}.labels.{field}"), || {
+        problems.require(crds::is_series_label(&name), &format!("{path}.labels.{field}"), || {
             format!("'{name}' must be a label name, such as k8s_cluster_name or k8s.cluster.name")
         });
         name
@@ -223,11 +222,6 @@ fn check_labels(
         )
     });
     SourceLabels { cluster, namespace, pod, cluster_value_from: key.map(str::to_owned) }
-}
-
-fn is_label_name(text: &str) -> bool {
-    (1..=MAX_LABEL_KEY_BYTES).contains(&text.len())
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_./-".contains(&byte))
 }
 
 /// Validates a URL that browsers receive. A query string is refused because it may hold a token.

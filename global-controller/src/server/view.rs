@@ -33,7 +33,7 @@ use tokio::time::Instant;
 
 pub(crate) use query::{PageKind, PageQuery, PageRequest};
 pub(crate) use text::Text;
-pub(crate) use timeline::{build_run_page, judge_rounds, list_marks};
+pub(crate) use timeline::{build_run_page, list_marks};
 pub(crate) use update::{GZIP_HEADER, Update};
 
 use crate::cache::Caches;

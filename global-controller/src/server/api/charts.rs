@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
+use crds::judge_rounds;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
@@ -27,7 +28,7 @@ use crate::common::fair_pool::NamedSemaphores;
 use crate::context::Context;
 use crate::server::auth::visibility::{Grants, RevisionRef};
 use crate::server::gzip::SharedBody;
-use crate::server::view::{judge_rounds, list_marks};
+use crate::server::view::list_marks;
 use crate::server::{ErrorResponse, rollout_uid};
 use crate::status::history::run_details;
 
