@@ -8,5 +8,6 @@ pub(crate) mod history;
 pub(crate) mod images;
 pub(crate) mod plan;
 pub(crate) mod receivers;
+pub(crate) mod replay;
 pub(crate) mod runs;
 pub(crate) mod strategy;

@@ -34,6 +34,7 @@ pub use api::plan::{
     PlannedObject, PlannedStep, PlannedVariables, RequestMetrics, RetainedObject,
 };
 pub use api::receivers::{HoldCoverage, TestDelivery};
+pub use api::replay::{ReplayFailure, ReplayOutput, ReplayQuery, ReplayRange, ReplaySource};
 pub use api::runs::{
     CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, MetricUnit, RecordedEvent,
     RunDetails, RunList, RunRecord,

@@ -13,6 +13,7 @@ mod history;
 mod pages;
 mod plan;
 mod receivers;
+mod replay;
 mod runs;
 mod user_limits;
 
@@ -119,6 +120,7 @@ pub(crate) fn router(
         .merge(charts::routes(context))
         .merge(health::routes(context, identity))
         .merge(receivers::routes(context))
+        .merge(replay::routes(context))
         .merge(rollout_client::dashboard_api::routes())
         .merge(authenticator.routes())
         .layer(middleware::from_fn_with_state(Arc::clone(&user_limits), limit_fetches))

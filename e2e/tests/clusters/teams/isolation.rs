@@ -40,6 +40,11 @@ impl Team {
         format!("system:serviceaccount:default:{}-team", self.namespace)
     }
 
+    async fn token(self, playground: &Playground) -> String {
+        let account = format!("{}-team", self.namespace);
+        playground.kubectl().ok(&["-n", "default", "create", "token", &account]).await.unwrap()
+    }
+
     async fn kubectl(self, playground: &Playground, command: &str, input: &str) -> Output {
         run_as(&playground.kubectl(), &self.user(), &command.split(' ').collect::<Vec<_>>(), input).await
     }
@@ -135,6 +140,7 @@ fn rule_44_teams_see_only_their_own() {
             }
             check_verbs(playground, team, other).await;
             check_plugin(playground, team, other).await;
+            check_replay(playground, team, other).await;
         }
         check_rollback_of_shared_rollout(playground).await;
 
@@ -189,8 +195,7 @@ async fn drop_namespace(playground: &Playground) -> Run {
 
 /// Sends requests about the runs to every route as a team, and returns each request with the body of its response.
 async fn send_all(playground: &Playground, team: Team, runs: &[Run]) -> Vec<(String, String)> {
-    let account = format!("{}-team", team.namespace);
-    let token = playground.kubectl().ok(&["-n", "default", "create", "token", &account]).await.unwrap();
+    let token = team.token(playground).await;
     let (client, url) = (Client::new(), controllers::dashboard_url(playground));
     let mut requests = std::collections::BTreeSet::new();
     for route in list_routes().iter().filter(|route| route.starts_with("/api/")) {
@@ -218,6 +223,22 @@ async fn send_all(playground: &Playground, team: Team, runs: &[Run]) -> Vec<(Str
         responses.push((format!("{path} {body}"), text));
     }
     responses
+}
+
+/// A replay through the controller reads only the series of the team's namespace.
+async fn check_replay(playground: &Playground, team: Team, other: Team) {
+    let token = team.token(playground).await;
+    let url = format!("{}/api/v1/replay", controllers::dashboard_url(playground));
+    let client = Client::new();
+    for (namespace, is_allowed) in [(team.namespace, true), (other.namespace, false)] {
+        let body = json!({"source": "none", "query": format!("up{{namespace=\"{namespace}\"}}"), "atMillis": 0});
+        let describe = client.get(format!("{url}/source?name=none&namespace={namespace}"));
+        for request in [describe, client.post(format!("{url}/query")).json(&body)] {
+            let status = request.bearer_auth(token.trim()).send().await.unwrap().status();
+            // The source is looked up only for a caller who may read the namespace.
+            assert_eq!(status, if is_allowed { StatusCode::NOT_FOUND } else { StatusCode::FORBIDDEN }, "{namespace}");
+        }
+    }
 }
 
 /// Checks every verb that the API server lists for the project's resources, and the commands that return an object.

@@ -124,6 +124,9 @@ fn dashboard_routes(rollout: &Value) -> Vec<Route<4>> {
         get("/api/v1/rollouts/{name}/runs/{run}/diff", [401, 401, 403, 404]),
         post("/api/v1/plan", json!({"rollout": rollout}), read_access),
         post("/api/v1/plan/strategy", json!({"strategy": {"metadata": {"name": "s"}, "spec": {}}}), read_access),
+        // A replay requires the deploy verb.
+        get("/api/v1/replay/source", [401, 401, 403, 403]),
+        post("/api/v1/replay/query", json!({"source": "a", "query": "up", "atMillis": 0}), [401, 401, 403, 403]),
         // A test requires the deploy verb.
         post("/api/v1/receivers/test", json!({}), [401, 401, 403, 403]),
         post("/api/v1/rollouts/{name}/receivers/test", json!({}), [401, 401, 403, 403]),

@@ -113,6 +113,16 @@ impl Sources {
         self.query_within(source, "(charts)", request, TimeLimit::Deadline(deadline)).await
     }
 
+    /// Runs a query for a replay. All replays share one tenant, so they get at most half of the source's permits.
+    pub(crate) async fn query_for_replay(
+        &self,
+        source: &str,
+        request: QueryRequest<'_>,
+        deadline: Instant,
+    ) -> QueryOutput {
+        self.query_within(source, "(replays)", request, TimeLimit::Deadline(deadline)).await
+    }
+
     pub(super) async fn query_within(
         &self,
         source: &str,

@@ -17,6 +17,8 @@ use crate::server::auth::login::Username;
 const MAX_FETCHES: usize = 8;
 /// Maximum number of actions of one user, and of permission checks. Together they take half of [`MAX_FETCHES`].
 const MAX_FETCHES_PER_USER: usize = 2;
+/// Maximum number of replay queries of one user. It is half of what all replays get of a source by default.
+const MAX_REPLAY_QUERIES_PER_USER: usize = 4;
 /// Maximum number of other requests of one user. An event stream counts only until it opens.
 const MAX_OTHER_REQUESTS_PER_USER: usize = 4;
 
@@ -25,6 +27,8 @@ pub(super) struct UserLimits {
     /// Separate from the other queues, so that an abort does not wait for the user's own page to load.
     actions: NamedSemaphores,
     permissions: NamedSemaphores,
+    /// Separate from `others`, because a replay keeps its queue full for minutes.
+    replays: NamedSemaphores,
     others: NamedSemaphores,
     fetches: Semaphore,
 }
@@ -34,6 +38,7 @@ impl UserLimits {
         Arc::new(Self {
             actions: NamedSemaphores::new(MAX_FETCHES_PER_USER),
             permissions: NamedSemaphores::new(MAX_FETCHES_PER_USER),
+            replays: NamedSemaphores::new(MAX_REPLAY_QUERIES_PER_USER),
             others: NamedSemaphores::new(MAX_OTHER_REQUESTS_PER_USER),
             fetches: Semaphore::new(MAX_FETCHES),
         })
@@ -51,7 +56,8 @@ impl UserLimits {
 /// Applies the user's own limit. Runs before the body is read, so that it also limits the user's stalled bodies.
 pub(super) async fn limit_user(State(limits): State<Arc<UserLimits>>, request: Request, next: Next) -> Response {
     let Some(Username(user)) = request.extensions().get() else { return next.run(request).await };
-    let queue = limits.fetch_queues(&request).unwrap_or(&limits.others).get(user.as_ref());
+    let others = if request.uri().path() == "/api/v1/replay/query" { &limits.replays } else { &limits.others };
+    let queue = limits.fetch_queues(&request).unwrap_or(others).get(user.as_ref());
     // The semaphore is never closed.
     let _permit = queue.acquire().await;
     next.run(request).await
@@ -95,6 +101,7 @@ mod tests {
             ("bob", "actions", MAX_FETCHES),
             ("una", "actions", MAX_FETCHES),
             ("una", "runs", MAX_FETCHES + MAX_OTHER_REQUESTS_PER_USER),
+            ("una", "replay/query", MAX_FETCHES + MAX_OTHER_REQUESTS_PER_USER + MAX_REPLAY_QUERIES_PER_USER),
         ] {
             for _ in 0..5 {
                 let mut request = TestRequest::get(&format!("/api/v1/{path}"));

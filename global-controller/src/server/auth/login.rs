@@ -81,6 +81,11 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// Identifies the token without revealing it. Two tokens of one user can have different groups.
+    pub fn token_hash(&self) -> String {
+        short_sha256(&self.token)
+    }
+
     /// Resolves when the token becomes invalid or its visibility changes. A hub outage does not end the session.
     pub async fn wait_until_invalid(self) {
         loop {

@@ -185,6 +185,8 @@ impl Visibility {
         match (parts.next(), parts.next()) {
             _ if *self == Self::All => true,
             (Some("rollouts"), Some(name)) => self.includes(name),
+            // These routes check the namespaces of each request themselves.
+            (Some("replay"), Some("source" | "query")) => true,
             (route, _) => route.is_some_and(|route| FILTERED_ROUTES.contains(&route)),
         }
     }
