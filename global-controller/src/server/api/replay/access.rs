@@ -25,24 +25,29 @@ const MAX_NAMESPACES: usize = 16;
 
 /// The sender of a request.
 pub(super) enum Caller {
-    /// A user with a hub token, who has the rights of that token on any port.
+    /// A user with a hub token, who has the permissions of that token on any port.
     User { token_hash: String, hub: HubClient },
     /// A port-forward without a token, which the hub has authorized.
     PortForward,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for Caller {
-    type Rejection = ErrorResponse;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ErrorResponse> {
-        let extensions = &parts.extensions;
+impl Caller {
+    fn identify(Parts { extensions, headers, .. }: &Parts) -> Result<Self, ErrorResponse> {
         if let Some((session, hub)) = extensions.get::<Session>().zip(extensions.get::<HubClient>()) {
             return Ok(Self::User { token_hash: session.token_hash(), hub: hub.clone() });
         }
         match extensions.get::<ConnectInfo<SocketAddr>>() {
-            Some(ConnectInfo(peer)) if is_local(*peer, &parts.headers) => Ok(Self::PortForward),
+            Some(ConnectInfo(peer)) if is_local(*peer, headers) => Ok(Self::PortForward),
             _ => Err((StatusCode::UNAUTHORIZED, "a replay requires a login".to_owned())),
         }
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Caller {
+    type Rejection = ErrorResponse;
+
+    fn from_request_parts(parts: &mut Parts, _: &S) -> impl Future<Output = Result<Self, ErrorResponse>> + Send {
+        std::future::ready(Self::identify(parts))
     }
 }
 
