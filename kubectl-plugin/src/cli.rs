@@ -26,6 +26,7 @@ pub(crate) enum Command {
     Watch(watch::WatchArguments),
     Wait(wait::WaitArguments),
     Render(Box<render::RenderArguments>),
+    Replay(Box<crate::commands::replay::ReplayArguments>),
     Plan(plan::PlanArguments),
     Diff(diff::DiffArguments),
     /// Set the images of a rollout (set image)

@@ -20,6 +20,7 @@ pub(crate) mod permissions;
 pub(crate) mod plan;
 pub(crate) mod rebind;
 pub(crate) mod render;
+pub(crate) mod replay;
 pub(crate) mod runs;
 pub(crate) mod set_image;
 pub(crate) mod version;

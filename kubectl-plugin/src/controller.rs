@@ -130,6 +130,17 @@ pub(crate) async fn get_sources(controller_url: &str) -> Result<Vec<crds::Source
     send(controller_url, http::Request::get("/api/v1/sources").body(Vec::new())?, PLAN_TIMEOUT).await
 }
 
+/// Fetches the label names and the default gate of a Prometheus source. Both names are DNS labels, which need no URL escaping.
+pub(crate) async fn get_replay_source(
+    controller_url: &str,
+    name: Option<&str>,
+    namespace: Option<&str>,
+) -> Result<crds::ReplaySource> {
+    let parameters = [name.map(|name| format!("name={name}")), namespace.map(|name| format!("namespace={name}"))];
+    let path = format!("/api/v1/replay/source?{}", parameters.into_iter().flatten().collect::<Vec<_>>().join("&"));
+    send(controller_url, http::Request::get(path).body(Vec::new())?, TIMEOUT).await
+}
+
 /// Fetches who is notified when a rollout goes on hold.
 pub(crate) async fn get_hold_coverage(controller_url: &str) -> Result<crds::HoldCoverage> {
     send(controller_url, http::Request::get("/api/v1/receivers").body(Vec::new())?, TIMEOUT).await

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use clap::Command;
 
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("Release", &["adopt", "render", "plan", "diff", "set", "wait"]),
+    ("Release", &["replay", "adopt", "render", "plan", "diff", "set", "wait"]),
     ("Inspection", &["get", "watch", "explain", "history", "changes", "dashboard"]),
     ("Run Control", &["approve", "pause", "resume", "expedite", "retry", "freeze", "unfreeze"]),
     ("Rollback", &["rollback", "abort", "undo"]),

@@ -76,6 +76,7 @@ async fn run(arguments: Arguments) -> Result<ExitCode> {
     // These commands need no hub connection.
     match arguments.command {
         Command::Render(options) => render::run(&options).await?,
+        Command::Replay(options) => Box::pin(commands::replay::run(connection, &options)).await?,
         Command::Version(options) => version::run(connection, &options).await?,
         Command::Completion => print!("{}", complete::KUBECTL_SCRIPT),
         Command::Complete(options) => complete::print_candidates(Arguments::command(), options.words)?,
@@ -140,6 +141,7 @@ async fn run_on_hub(hub: HubClient, arguments: Arguments) -> Result<ExitCode> {
         | Command::Complete(_)
         | Command::HandOver(_)
         | Command::Permissions(_)
+        | Command::Replay(_)
         | Command::Render(_) => {}
     }
     Ok(ExitCode::SUCCESS)

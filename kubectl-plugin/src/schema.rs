@@ -14,9 +14,7 @@ const MAX_LISTED_PROBLEMS: usize = 8;
 
 /// Fails if the hub would refuse to create the object, which must have one of the hub's kinds.
 pub(crate) fn check_object(object: &Value) -> Result<()> {
-    let crd = crds::hub_crds().into_iter().find(|crd| object["kind"] == crd.spec.names.kind).context("unknown kind")?;
-    let crd = json!(crd);
-    let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+    let schema = &find_schema(object)?;
     let mut object = object.clone();
     apply_defaults(&mut object, schema);
     let mut problems = Vec::new();
@@ -34,6 +32,24 @@ pub(crate) fn check_object(object: &Value) -> Result<()> {
     let subject = crds::Manifest(object).object();
     ensure!(problems.is_empty(), "the hub would refuse {subject}:\n  {}", problems.join("\n  "));
     Ok(())
+}
+
+/// Returns the paths of the fields in an object's spec that its CRD lacks, such as `spec.analysis.sucessRate`.
+pub(crate) fn list_unknown_fields(object: &Value) -> Result<Vec<String>> {
+    let schema = find_schema(object)?;
+    let mut unknown = Vec::new();
+    visit(&object["spec"], field_schema(&schema, "spec"), "spec", &mut |value, schema, path| {
+        if schema["properties"].is_object() && schema["x-kubernetes-preserve-unknown-fields"] != true {
+            let keys = value.as_object().into_iter().flat_map(serde_json::Map::keys);
+            unknown.extend(keys.filter(|key| field_schema(schema, key).is_null()).map(|key| format!("{path}.{key}")));
+        }
+    });
+    Ok(unknown)
+}
+
+fn find_schema(object: &Value) -> Result<Value> {
+    let crd = crds::hub_crds().into_iter().find(|crd| object["kind"] == crd.spec.names.kind).context("unknown kind")?;
+    Ok(json!(crd)["spec"]["versions"][0]["schema"]["openAPIV3Schema"].take())
 }
 
 fn describe(path: &str, message: &str) -> String {

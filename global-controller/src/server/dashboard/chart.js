@@ -24,7 +24,7 @@ const CURRENT_MILLIS = 120_000;
 const GAP_FACTOR = 2.5;
 // uPlot's mode for `join` that extends a gap over the times that only other lines have.
 const NULL_EXPAND = 2;
-// By the `reason` of a mark. Any other mark is labeled with its step.
+// By the `reason` of a mark. Any other mark has its own `label`, or is labeled with its step.
 const MARK_LABELS = { RollbackStarted: "rollback", MemberRetryPlanned: "cluster failed" };
 // Maximum number of members listed per row of the table.
 const MAX_MEMBERS = 10;
@@ -420,8 +420,8 @@ function markSteps(chart, marks, stroke) {
   context.lineWidth = devicePixelRatio / 2;
   context.setLineDash([]);
   let freeUntil = box.left + box.width;
-  for (const { at, stage, step, reason } of marks.toReversed()) {
-    const label = MARK_LABELS[reason] ?? stepLabel(stage, step);
+  for (const { at, stage, step, reason, label: ownLabel } of marks.toReversed()) {
+    const label = MARK_LABELS[reason] ?? ownLabel ?? stepLabel(stage, step);
     const x = Math.round(chart.valToPos(at / 1000, "x", true));
     if (x < box.left || x > box.left + box.width) continue;
     context.strokeRect(x, box.top, 0, box.height);

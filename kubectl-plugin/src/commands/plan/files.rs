@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use crds::{ClusterScopeRollout, Manifest, MemberCluster, RolloutAnalysisTemplate, RolloutStrategy};
+use crds::{ClusterScopeRollout, Manifest, MemberCluster, ObjectRef, RolloutAnalysisTemplate, RolloutStrategy};
 use serde_json::Value;
 
 use crate::arguments::{Connection, Files};
@@ -40,6 +40,22 @@ pub(crate) struct AppliedObjects {
     pub others: Vec<Manifest>,
 }
 
+impl AppliedObjects {
+    /// Adds an object of this project's API group.
+    pub fn add(&mut self, object: &ObjectRef, value: Value) -> Result<()> {
+        let parse_error = || format!("failed to parse {object}");
+        match object.kind.as_str() {
+            "ClusterScopeRollout" => self.rollouts.push(serde_json::from_value(value).with_context(parse_error)?),
+            "RolloutPolicy" => self.policies.push(serde_json::from_value(value).with_context(parse_error)?),
+            "MemberCluster" => self.members.push(serde_json::from_value(value).with_context(parse_error)?),
+            "RolloutStrategy" => self.strategies.push(serde_json::from_value(value).with_context(parse_error)?),
+            "RolloutAnalysisTemplate" => self.templates.push(serde_json::from_value(value).with_context(parse_error)?),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
 /// Like [`read_previewed_files`], for files that must have a rollout.
 pub(crate) async fn read_files(
     connection: &Connection,
@@ -67,7 +83,7 @@ pub(crate) async fn read_previewed_files(
     Ok(applied)
 }
 
-fn describe_missing(kinds: &str, applied: &AppliedObjects) -> String {
+pub(crate) fn describe_missing(kinds: &str, applied: &AppliedObjects) -> String {
     format!("no {kinds} ({GROUP_PREFIX}v1alpha1) found in the input{}", format_other_objects(&applied.others))
 }
 
@@ -90,22 +106,12 @@ async fn read_any_files(
                 continue;
             }
         };
-        let parse_error = || format!("failed to parse {}", object.object());
-        match object.object().kind.as_str() {
-            "ClusterScopeRollout" => applied.rollouts.push(serde_json::from_value(result).with_context(parse_error)?),
-            "RolloutPolicy" => applied.policies.push(serde_json::from_value(result).with_context(parse_error)?),
-            "MemberCluster" => applied.members.push(serde_json::from_value(result).with_context(parse_error)?),
-            "RolloutStrategy" => applied.strategies.push(serde_json::from_value(result).with_context(parse_error)?),
-            "RolloutAnalysisTemplate" => {
-                applied.templates.push(serde_json::from_value(result).with_context(parse_error)?);
-            }
-            _ => {}
-        }
+        applied.add(&object.object(), result)?;
     }
     Ok(applied)
 }
 
-fn is_in_rollout_group(manifest: &Manifest) -> bool {
+pub(crate) fn is_in_rollout_group(manifest: &Manifest) -> bool {
     manifest.object().api_version.starts_with(GROUP_PREFIX)
 }
 
