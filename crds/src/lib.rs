@@ -24,6 +24,7 @@ mod v1alpha1;
 pub mod yaml;
 
 pub use api::changes::*;
+pub use api::charts::judge_rounds;
 pub use api::diff::{ObjectChange, ObjectDiff, PlannedDiff};
 pub use api::health::{CertificateValidity, ControllerHealth, SourceData, SourceHealth};
 pub use api::history::{RolloutHistory, RunOutcome, RunSummary};
@@ -33,6 +34,7 @@ pub use api::plan::{
     PlannedObject, PlannedStep, PlannedVariables, RequestMetrics, RetainedObject,
 };
 pub use api::receivers::{HoldCoverage, TestDelivery};
+pub use api::replay::{ReplayFailure, ReplayOutput, ReplayQuery, ReplayRange, ReplaySource};
 pub use api::report::{ReleaseCounts, ReleaseReport, ReportRow, RunFacts, RunKind, RunStop, StopCause};
 pub use api::runs::{
     CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, MetricUnit, RecordedEvent,

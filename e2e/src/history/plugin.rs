@@ -31,7 +31,7 @@ impl Plugin {
     pub fn start(&self, url: &str, spec: &Spec, arguments: &[&str]) -> Result<Child> {
         let mut command = Command::new(&self.binary);
         command.args(["replay", "--prometheus", url, "-n", &spec.namespace]);
-        command.args(["--since", &format!("{}h", spec.hours), "--until", &format_time(spec.end)]).args(arguments);
+        command.args(["--since", &format_time(spec.start()), "--until", &format_time(spec.end)]).args(arguments);
         command.env_clear().env("HOME", &self.home).kill_on_drop(true);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().with_context(|| format!("failed to run \"{}\"", self.binary.display()))
