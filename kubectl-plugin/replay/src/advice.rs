@@ -1,8 +1,9 @@
 //! Looks for the smallest change of `analysis` with which the gate fits a workload, by replaying with each candidate.
 
+use crds::Percentage;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prometheus_query::QueryFailure;
-use rollout_core::{Loosening, PastGate};
+use rollout_core::{Loosening, PastGate, TimeDelta};
 use serde_json::Value;
 
 use crate::judge::{Extras, Judge, Outcome};
@@ -14,12 +15,17 @@ const MAX_SETTINGS: usize = 2;
 /// The number of stopped releases on which a setting must first show that it helps at all.
 const TRIAL_RELEASES: usize = 3;
 
+/// A release that the gate rolls back counts as bad if one that passes replaces it within this time.
+const QUICK_FIX: TimeDelta = TimeDelta::from_hours(2);
+
 /// Returns the values of each setting, from the strictest. A setting that leaves more of the gate intact comes first.
 fn list_candidates(usual_rate: Option<f64>) -> [Vec<Loosening>; 4] {
     let minimums =
         ["99%", "98.5%", "98%", "97%", "96%", "95%", "92%", "90%"].into_iter().filter_map(|text| text.parse().ok());
+    // A minimum far below the usual rate would only let bad releases through.
+    let is_near = |minimum: f64, usual: f64| minimum < usual && 1.0 - minimum <= (3.0 * (1.0 - usual)).max(0.0101);
     let reachable =
-        minimums.filter(|minimum: &crds::Percentage| usual_rate.is_none_or(|usual| minimum.ratio() < usual));
+        minimums.filter(|minimum: &Percentage| usual_rate.is_some_and(|usual| is_near(minimum.ratio(), usual)));
     [
         [50, 20, 10].map(Loosening::MinRequests).into(),
         [60, 120, 300].map(Loosening::InitialDelay).into(),
@@ -69,7 +75,7 @@ impl<'a> Advisor<'a> {
         // One release that the team kept may have been bad. A service that is always below the minimum shows in its baselines.
         let is_usual = stopped.len() > 1 || !self.list(false, |outcome| outcome.has_failing_baseline).is_empty();
         if !is_usual || self.is_fit(stopped.len()) {
-            return plain(format!("review {} that you kept", count_releases(stopped.len())));
+            return plain(format!("review {} that you did not revert", count_releases(stopped.len())));
         }
         let mut best = Attempt { gate: gate.clone(), settings: Vec::new(), stopped };
         let mut is_unsafe = false;
@@ -79,7 +85,7 @@ impl<'a> Advisor<'a> {
         }
         if !self.is_fit(best.stopped.len()) {
             let reason =
-                if is_unsafe { "a looser gate passes a release that you reverted" } else { "no setting helps" };
+                if is_unsafe { "a looser gate may pass a release that you reverted" } else { "no setting helps" };
             return plain(format!("review the releases: {reason}"));
         }
         let kept = self.list(false, |outcome| outcome.decision.verdict != Verdict::NotJudged);
@@ -87,13 +93,34 @@ impl<'a> Advisor<'a> {
         Ok(describe(&best.settings, passed, kept.len(), kept.len() < self.judged.len()))
     }
 
-    /// Returns the releases that were reverted, or those that were kept, if their outcome `is_wanted`.
-    fn list(&self, is_reverted: bool, is_wanted: impl Fn(&Outcome) -> bool) -> Vec<&'a FoundRelease> {
-        let wanted = self
-            .judged
+    /// Returns the releases that the team has withdrawn, or those that it kept, if their outcome `is_wanted`.
+    fn list(&self, is_withdrawn: bool, is_wanted: impl Fn(&Outcome) -> bool) -> Vec<&'a FoundRelease> {
+        let all = self.judged.iter().enumerate();
+        let wanted =
+            all.filter(|(index, (_, outcome))| self.is_withdrawn(*index) == is_withdrawn && is_wanted(outcome));
+        wanted.map(|(_, (found, _))| *found).collect()
+    }
+
+    /// Returns whether the release with this index was reverted, or soon fixed by the next.
+    fn is_withdrawn(&self, index: usize) -> bool {
+        let (found, outcome) = self.judged[index];
+        let is_fix = |(next, outcome): &(&FoundRelease, &Outcome)| {
+            outcome.decision.verdict == Verdict::Pass && next.started_at() <= found.started_at() + QUICK_FIX
+        };
+        found.reverted_at.is_some()
+            || (outcome.decision.verdict == Verdict::RollBack && self.judged.get(index + 1).is_some_and(is_fix))
+    }
+
+    /// Returns whether a gate stops every withdrawn release that the user's gate could judge, and passes none of the others.
+    async fn is_safe(&self, gate: &PastGate) -> Result<bool, QueryFailure> {
+        let judged = self.list(true, |outcome| outcome.decision.verdict != Verdict::NotJudged);
+        let others = self.list(true, |outcome| outcome.decision.verdict == Verdict::NotJudged);
+        let stops = self
+            .judge_all(&judged, gate)
+            .await?
             .iter()
-            .filter(|(found, outcome)| found.reverted_at.is_some() == is_reverted && is_wanted(outcome));
-        wanted.map(|(found, _)| *found).collect()
+            .all(|verdict| matches!(verdict, Verdict::Hold | Verdict::RollBack));
+        Ok(stops && !self.judge_all(&others, gate).await?.contains(&Verdict::Pass))
     }
 
     /// Returns whether a gate fits that stops this many of the releases that the team kept.
@@ -133,7 +160,6 @@ impl<'a> Advisor<'a> {
         values: &[Loosening],
         is_unsafe: &mut bool,
     ) -> Result<Attempt<'a>, QueryFailure> {
-        let reverted = self.list(true, |_| true);
         let mut best = base.clone();
         for (value, gate) in values.iter().filter_map(|value| Some((*value, base.gate.loosen(*value)?))) {
             let stopped = self.list_stopped(&best.stopped, &gate).await?;
@@ -143,7 +169,7 @@ impl<'a> Advisor<'a> {
                 }
                 continue;
             }
-            if self.list_stopped(&reverted, &gate).await?.len() < reverted.len() {
+            if !self.is_safe(&gate).await? {
                 *is_unsafe = true;
                 break;
             }
@@ -158,10 +184,17 @@ impl<'a> Advisor<'a> {
         releases: &[&'a FoundRelease],
         gate: &PastGate,
     ) -> Result<Vec<&'a FoundRelease>, QueryFailure> {
+        let verdicts = releases.iter().zip(self.judge_all(releases, gate).await?);
+        Ok(verdicts.filter(|(_, verdict)| *verdict != Verdict::Pass).map(|(found, _)| *found).collect())
+    }
+
+    async fn judge_all(&self, releases: &[&FoundRelease], gate: &PastGate) -> Result<Vec<Verdict>, QueryFailure> {
         let judgments: Vec<_> = releases.iter().map(|found| self.judge.judge(found, gate, self.extras)).collect();
-        let outcomes: Vec<Outcome> = stream::iter(judgments).buffered(self.concurrency).try_collect().await?;
-        let stopped = releases.iter().zip(outcomes).filter(|(_, outcome)| outcome.decision.verdict != Verdict::Pass);
-        Ok(stopped.map(|(found, _)| *found).collect())
+        stream::iter(judgments)
+            .buffered(self.concurrency)
+            .map_ok(|outcome| outcome.decision.verdict)
+            .try_collect()
+            .await
     }
 }
 

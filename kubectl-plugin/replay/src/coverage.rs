@@ -86,6 +86,14 @@ impl SampleQueries<'_> {
         Ok(clusters)
     }
 
+    /// Returns whether a cluster has any sample of its request counter after `start` and until `end`.
+    pub async fn has_requests(&self, cluster: &str, start: Timestamp, end: Timestamp) -> Result<bool, QueryFailure> {
+        let Some(counter) = self.counter.filter(|_| start < end) else { return Ok(false) };
+        let samples = format!("count_over_time({}[{}s])", counter.select(self.scope), (end - start).as_secs().max(1));
+        self.has_series(&format!("count by ({}) ({samples})", quote_label(&self.scope.labels.cluster)), cluster, end)
+            .await
+    }
+
     /// Returns whether the pods of a cluster are as young as its data `at` a time. Otherwise, as at the end of the retention, their
     /// first samples already have most of the requests that they count.
     pub async fn has_all_requests(&self, cluster: &str, at: Timestamp) -> Result<bool, QueryFailure> {
@@ -100,16 +108,39 @@ impl SampleQueries<'_> {
             )
         };
         let query = self.pods.apply(&format!("2 * {} < {}", sum("min_over_time"), sum("max_over_time")));
-        let young = self.server.query(&query, Times::once(at)).await?;
-        Ok(young.iter().any(|(labels, _)| labels.get(label).map_or("", String::as_str) == cluster))
+        self.has_series(&query, cluster, at).await
+    }
+
+    async fn has_series(&self, query: &str, cluster: &str, at: Timestamp) -> Result<bool, QueryFailure> {
+        let series = self.server.query(query, Times::once(at)).await?;
+        Ok(series
+            .iter()
+            .any(|(labels, _)| labels.get(&self.scope.labels.cluster).map_or("", String::as_str) == cluster))
+    }
+}
+
+impl Needed {
+    /// Returns the longest time between two samples that is no gap.
+    pub fn longest_silence(self) -> TimeDelta {
+        SHORTEST_GAP.max(self.interval * 5 / 2)
     }
 }
 
 impl Coverage {
+    /// Returns the time of the last sample of the requests, or the start of the period, if they end before it does.
+    pub fn find_end_of_requests(&self, needed: Needed) -> Option<Timestamp> {
+        let last = self.requests.range(..=needed.end).next_back().map_or(needed.start, |last| needed.start.max(*last));
+        (needed.end - last > needed.longest_silence()).then_some(last)
+    }
+
     /// Returns the first gap in the samples of a cluster, as a phrase that follows its name.
-    pub fn find_limit(&self, Needed { start, end, interval }: Needed) -> Option<Limit> {
+    pub fn find_limit(&self, needed: Needed) -> Option<Limit> {
+        let Needed { start, end, interval } = needed;
         if interval > LONGEST_INTERVAL {
-            let cause = format!("has a sample only every {}, as in downsampled data", Seconds(interval.as_secs()));
+            let cause = format!(
+                "has a sample only every {}, which is too rare for the gate, as in downsampled data",
+                Seconds(interval.as_secs())
+            );
             return Some(Limit { at: start, cause });
         }
         if start >= end {
@@ -121,7 +152,7 @@ impl Coverage {
                 cause: "has no raw samples, as in a gap or in downsampled data".to_owned(),
             });
         }
-        let longest = SHORTEST_GAP.max(interval * 5 / 2);
+        let longest = needed.longest_silence();
         let of_pods = find_gap(self.pods.range(start..=end).chain([&end]), start, longest);
         // If only the requests end, the pods may hang, which the gate judges.
         let of_requests = find_gap(self.requests.range(start..=end), start, longest);

@@ -13,6 +13,7 @@ mod coverage;
 mod error;
 mod judge;
 mod measurer;
+mod members;
 mod options;
 mod releases;
 mod report;

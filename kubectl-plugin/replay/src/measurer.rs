@@ -11,7 +11,7 @@ use futures::future::join_all;
 use gate_query::{BatchQuery, MAX_QUERY_BYTES, batch_size, read_output};
 use parking_lot::Mutex;
 use prometheus_query::{QueryFailure, QueryOutput, RangeSeries};
-use rollout_core::{MEMBER_MARK, Query, Timestamp};
+use rollout_core::{MEMBER_MARK, Query, TimeDelta, Timestamp};
 
 use crate::scan::SHORT_STEP;
 use crate::server::{Server, Times, may_be_too_big, round_down};
@@ -20,10 +20,14 @@ use crate::workload::cluster_value;
 
 /// The most batched queries that are kept for one workload. A release needs about 30.
 const MAX_BATCHES: usize = 256;
+/// The longest time for which a query is answered in advance.
+const LONGEST_RANGE: TimeDelta = TimeDelta::from_mins(30);
 
 /// The batched queries of one workload, by their template and their clusters. Building one takes longer than running it.
 #[derive(Default)]
-pub(crate) struct Batches(Mutex<HashMap<(String, Vec<String>), Option<Arc<BatchQuery>>>>);
+pub(crate) struct Batches(Mutex<HashMap<BatchKey, Option<Arc<BatchQuery>>>>);
+
+type BatchKey = (String, Vec<String>);
 
 impl Batches {
     fn get(&self, template: &str, clusters: &[String]) -> Option<Arc<BatchQuery>> {
@@ -95,19 +99,24 @@ impl<'a> Measurer<'a> {
         queries: &[(Timestamp, &Query)],
         again_until: Timestamp,
     ) -> Result<Vec<QueryResult>, QueryFailure> {
-        let mut missing: BTreeMap<(&str, Option<Timestamp>), (Times, Vec<&str>)> = BTreeMap::new();
+        let mut missing: BTreeMap<(&str, bool, Timestamp), (Times, Vec<&str>)> = BTreeMap::new();
+        let earliest = queries.iter().map(|(at, _)| *at).min().unwrap_or(again_until);
         for &(at, query) in queries.iter().filter(|(at, query)| self.find(query, *at).is_none()) {
             let (template, cluster) = split(query);
             let is_aligned = round_down(at, SHORT_STEP) == at;
-            let wanted = if is_aligned { Times::aligned(at, again_until.max(at), SHORT_STEP) } else { Times::once(at) };
-            let (times, clusters) =
-                missing.entry((template, (!is_aligned).then_some(at))).or_insert((wanted, Vec::new()));
+            let (wanted, group) = if is_aligned {
+                let last = again_until.clamp(at, at + LONGEST_RANGE);
+                (Times::aligned(at, last, SHORT_STEP), round_down(Timestamp::EPOCH + (at - earliest), LONGEST_RANGE))
+            } else {
+                (Times::once(at), at)
+            };
+            let (times, clusters) = missing.entry((template, is_aligned, group)).or_insert((wanted, Vec::new()));
             *times = Times { first: times.first.min(wanted.first), last: times.last.max(wanted.last), ..wanted };
             clusters.push(cluster);
         }
-        let fetches = missing.iter().map(|((template, _), (times, clusters))| self.fetch(template, clusters, *times));
+        let fetches = missing.iter().map(|((template, ..), (times, clusters))| self.fetch(template, clusters, *times));
         let fetched = join_all(fetches).await;
-        for ((template, _), answers) in missing.into_keys().zip(fetched) {
+        for ((template, ..), answers) in missing.into_keys().zip(fetched) {
             self.answers.entry(template.to_owned()).or_default().extend(answers?);
         }
         let read = |&(at, query): &(Timestamp, &Query)| {
@@ -119,10 +128,10 @@ impl<'a> Measurer<'a> {
         Ok(queries.iter().map(read).collect())
     }
 
-    /// Drops the answers that end before a time.
-    pub fn forget(&mut self, before: Timestamp) {
+    /// Drops the answers that have long ended at a time, so that a slow release takes no more memory.
+    pub fn forget(&mut self, now: Timestamp) {
         self.answers.retain(|_, answers| {
-            answers.retain(|answer| answer.times.last >= before);
+            answers.retain(|answer| answer.times.last + LONGEST_RANGE >= now);
             !answers.is_empty()
         });
     }

@@ -48,6 +48,14 @@ impl FoundRelease {
         self.updates.first().map_or(Timestamp::EPOCH, |update| update.change.started_at)
     }
 
+    fn has_template(&self, template: &str) -> bool {
+        self.updates.iter().any(|update| update.change.to == template)
+    }
+
+    fn has_cluster(&self, cluster: &str) -> bool {
+        self.updates.iter().any(|update| update.cluster == cluster)
+    }
+
     /// Returns the tags of the images that `before` lacks, or else the template on the first cluster.
     pub fn version(&self, workload: &Workload) -> String {
         let Some(FoundUpdate { change, .. }) = self.updates.first() else { return String::new() };
@@ -68,73 +76,122 @@ struct ClusterState {
     settled_at: Option<Timestamp>,
 }
 
-/// Returns the releases of a workload, oldest first.
-pub(crate) fn find_releases(workload: &Workload) -> Vec<FoundRelease> {
-    let mut states = BTreeMap::new();
-    let mut changes = Vec::new();
-    let mut clusters_by_template: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
-    for (cluster, timeline) in &workload.timelines {
-        let (initial, own) = timeline.list_changes();
-        for template in initial.iter().chain(own.iter().map(|change| &change.to)) {
-            clusters_by_template.entry(template.clone()).or_default().insert(cluster);
-        }
-        let templates = initial.into_iter().map(|template| (template, None)).collect();
-        states.insert(cluster, ClusterState { templates, ..ClusterState::default() });
-        changes.extend(own.into_iter().map(|change| (cluster, change)));
-    }
-    changes.sort_by_key(|(_, change)| change.started_at);
-
-    let mut releases: Vec<FoundRelease> = Vec::new();
-    for (cluster, change) in changes {
-        let Some(state) = states.get_mut(cluster) else { continue };
-        let replaces = state.templates.last().and_then(|(_, release)| *release);
-        let earlier = state.templates.iter().position(|(template, _)| *template == change.to);
-        let updates =
-            replaces.and_then(|index| releases.get_mut(index)).into_iter().flat_map(|release| &mut release.updates);
-        for update in updates.filter(|update| update.cluster == *cluster && update.ending == Ending::LastSample) {
-            update.ending = if earlier.is_some() { Ending::Revert } else { Ending::NextRelease };
-        }
-        let settled_at = state.settled_at.replace(change.finished_at.unwrap_or(change.ended_at));
-        if let Some(position) = earlier {
-            for index in state.templates.drain(position + 1..).filter_map(|(_, release)| release) {
-                releases[index].reverted_at.get_or_insert(change.started_at);
-            }
-            continue;
-        }
-        let images = workload.images.get(&change.to).cloned().unwrap_or_default();
-        let is_shared = |template| clusters_by_template.get(template).is_some_and(|clusters| clusters.len() > 1);
-        let has_own_templates = !is_shared(&change.from) && !is_shared(&change.to);
-        let index =
-            find_same_release(&releases, state.latest, &change, &images, has_own_templates).unwrap_or_else(|| {
-                releases.push(FoundRelease { images, ..FoundRelease::default() });
-                releases.len() - 1
-            });
-        state.templates.push((change.to.clone(), Some(index)));
-        state.latest = state.latest.max(Some(index));
-        let update = FoundUpdate { cluster: cluster.clone(), change, settled_at, replaces, ending: Ending::LastSample };
-        releases[index].updates.push(update);
-    }
-    releases
+/// The changes of all clusters, which are sorted into releases one by one.
+struct Sorter<'a> {
+    workload: &'a Workload,
+    /// For each template, the clusters that have had it, each with the number of templates that it had before.
+    positions: BTreeMap<String, BTreeMap<&'a str, usize>>,
+    releases: Vec<FoundRelease>,
 }
 
-/// Returns the index of the release that a change belongs to. Its cluster has had the releases up to `latest`, or skipped them.
-fn find_same_release(
-    releases: &[FoundRelease],
-    latest: Option<usize>,
-    change: &Change,
-    images: &BTreeSet<String>,
-    has_own_templates: bool,
-) -> Option<usize> {
-    let candidates = || releases.iter().enumerate().skip(latest.map_or(0, |latest| latest + 1)).rev();
-    let has_template = |release: &FoundRelease| release.updates.iter().any(|update| update.change.to == change.to);
-    let is_close = |release: &FoundRelease| {
-        let longest = if has_own_templates && release.reverted_at.is_none() { NEXT_OWN_TEMPLATE } else { NEXT_CLUSTER };
-        let is_recent =
-            release.updates.last().is_some_and(|last| change.started_at <= last.change.started_at + longest);
-        is_recent && (images.is_empty() || release.images.is_empty() || names(images).eq(names(&release.images)))
-    };
-    let found = candidates().find(|(_, release)| has_template(release));
-    found.or_else(|| candidates().find(|(_, release)| is_close(release))).map(|(index, _)| index)
+/// Returns the releases of a workload, oldest first.
+pub(crate) fn find_releases(workload: &Workload) -> Vec<FoundRelease> {
+    let mut sorter = Sorter { workload, positions: BTreeMap::new(), releases: Vec::new() };
+    let mut states = BTreeMap::new();
+    let mut changes = Vec::new();
+    for (cluster, timeline) in &workload.timelines {
+        let (initial, own) = timeline.list_changes();
+        for (position, template) in initial.iter().chain(own.iter().map(|change| &change.to)).enumerate() {
+            sorter.positions.entry(template.clone()).or_default().entry(cluster).or_insert(position);
+        }
+        let templates = initial.into_iter().map(|template| (template, None)).collect();
+        states.insert(cluster.as_str(), ClusterState { templates, ..ClusterState::default() });
+        changes.extend(own.into_iter().map(|change| (cluster.as_str(), change)));
+    }
+    changes.sort_by_key(|(_, change)| change.started_at);
+    for (index, (cluster, change)) in changes.iter().enumerate() {
+        if let Some(state) = states.get_mut(cluster) {
+            sorter.add(cluster, state, change, &changes[index + 1..]);
+        }
+    }
+    sorter.releases
+}
+
+impl Sorter<'_> {
+    /// Adds a change as a revert, to a release, or as a new one. `later` has the changes that follow it.
+    fn add(&mut self, cluster: &str, state: &mut ClusterState, change: &Change, later: &[(&str, Change)]) {
+        let replaces = state.templates.last().and_then(|(_, release)| *release);
+        let kept = self.count_kept(state, change);
+        let updates = replaces
+            .into_iter()
+            .flat_map(|index| self.releases.get_mut(index))
+            .flat_map(|release| &mut release.updates);
+        for update in updates.filter(|update| update.cluster == cluster && update.ending == Ending::LastSample) {
+            update.ending = if kept.is_some() { Ending::Revert } else { Ending::NextRelease };
+        }
+        let settled_at = state.settled_at.replace(change.finished_at.unwrap_or(change.ended_at));
+        if let Some(kept) = kept {
+            for index in state.templates.drain(kept..).filter_map(|(_, release)| release) {
+                self.releases[index].reverted_at.get_or_insert(change.started_at);
+            }
+            if state.templates.last().is_none_or(|(template, _)| *template != change.to) {
+                state.templates.push((change.to.clone(), None));
+            }
+            return;
+        }
+        let images = self.workload.images.get(&change.to).cloned().unwrap_or_default();
+        let index = self.find_same_release(state.latest, change, &images, later).unwrap_or_else(|| {
+            self.releases.push(FoundRelease { images, ..FoundRelease::default() });
+            self.releases.len() - 1
+        });
+        state.templates.push((change.to.clone(), Some(index)));
+        state.latest = state.latest.max(Some(index));
+        let ending = Ending::LastSample;
+        let update = FoundUpdate { cluster: cluster.to_owned(), change: change.clone(), settled_at, replaces, ending };
+        self.releases[index].updates.push(update);
+    }
+
+    /// Returns the number of a cluster's templates that a change does not revert, or `None` if it is no revert.
+    fn count_kept(&self, state: &ClusterState, change: &Change) -> Option<usize> {
+        if let Some(position) = state.templates.iter().position(|(template, _)| *template == change.to) {
+            return Some(position + 1);
+        }
+        // The cluster may have joined after that template, or have skipped it.
+        let was_reverted = |release: &FoundRelease| release.reverted_at.is_some() && release.has_template(&change.to);
+        let kept = state.templates.iter().position(|(template, _)| self.is_earlier(&change.to, template))?;
+        (!self.releases.iter().any(was_reverted)).then_some(kept)
+    }
+
+    /// Returns whether some cluster had one template before the other, and none had them in the other order.
+    fn is_earlier(&self, template: &str, other: &str) -> bool {
+        let Some((own, others)) = self.positions.get(template).zip(self.positions.get(other)) else { return false };
+        let mut orders = own.iter().filter_map(|(cluster, position)| Some(position < others.get(cluster)?)).peekable();
+        orders.peek().is_some() && orders.all(|is_earlier| is_earlier)
+    }
+
+    /// Returns the index of the release that a change belongs to. Its cluster has had the releases up to `latest`, or skipped them.
+    fn find_same_release(
+        &self,
+        latest: Option<usize>,
+        change: &Change,
+        images: &BTreeSet<String>,
+        later: &[(&str, Change)],
+    ) -> Option<usize> {
+        let soon = change.started_at + NEXT_CLUSTER;
+        let is_open =
+            |release: &FoundRelease| release.reverted_at.is_none_or(|at| change.started_at <= at + NEXT_CLUSTER);
+        let candidates = || {
+            let all = self.releases.iter().enumerate().skip(latest.map_or(0, |latest| latest + 1));
+            all.rev().filter(|(_, release)| is_open(release))
+        };
+        let clusters_of = |template: &String| self.positions.get(template).into_iter().flat_map(BTreeMap::keys);
+        let has_own_templates = clusters_of(&change.from).count() == 1 && clusters_of(&change.to).count() == 1;
+        let is_close = |release: &FoundRelease| {
+            let Some(last) = release.updates.last().map(|last| last.change.started_at) else { return false };
+            let has_images = !images.is_empty() && !release.images.is_empty();
+            // A cluster that has missed a release gets the next one at about the same time as the others.
+            let is_next_due = || {
+                let mut upcoming = later.iter().take_while(|(_, next)| next.started_at <= soon);
+                !has_images && upcoming.any(|(cluster, _)| release.has_cluster(cluster))
+            };
+            let is_late = has_own_templates && change.started_at <= last + NEXT_OWN_TEMPLATE && !is_next_due();
+            (change.started_at <= last + NEXT_CLUSTER || is_late)
+                && (!has_images || names(images).eq(names(&release.images)))
+                && !clusters_of(&change.to).any(|cluster| release.has_cluster(cluster))
+        };
+        let found = candidates().find(|(_, release)| release.has_template(&change.to));
+        found.or_else(|| candidates().find(|(_, release)| is_close(release))).map(|(index, _)| index)
+    }
 }
 
 /// Returns the images without their registries, because each region may have its own.
@@ -187,6 +244,28 @@ mod tests {
         assert_eq!(releases(&[("1", first), ("2", &[("a2", 0), ("b2", 104), ("c2", 400)])], &[]), ["12 100", "12 120"]);
         let images = [("b1", "eu/cart:2"), ("c1", "eu/cart:3"), ("b2", "us/cart:2")];
         assert_eq!(releases(&[("1", first), ("2", &[("a2", 0), ("b2", 400)])], &images), ["12 100", "1 120"]);
+    }
+
+    #[test]
+    fn rule_100_cluster_with_its_own_templates_can_miss_a_release() {
+        let second: &[_] = &[("a2", 0), ("b2", 100), ("c2", 504), ("d2", 904)];
+        let found = releases(&[("1", &[("a1", 0), ("c1", 500), ("d1", 900)]), ("2", second)], &[]);
+        assert_eq!(found, ["2 100", "12 500", "12 900"]);
+    }
+
+    #[test]
+    fn rule_100_return_of_the_fleet_reverts_a_cluster_that_never_had_the_template() {
+        let first: &[_] = &[("a", 0), ("b", 100), ("c", 300), ("b", 500)];
+        assert_eq!(releases(&[("1", first), ("2", &[("a", 0), ("c", 301), ("b", 499)])], &[]), ["1 100", "12 300-499"]);
+        assert_eq!(releases(&[("1", first), ("2", &[("c", 350), ("b", 501)])], &[]), ["1 100", "1 300-500"]);
+    }
+
+    #[test]
+    fn rule_100_next_release_and_second_attempt_may_begin_on_another_cluster() {
+        let first: &[_] = &[("a", 0), ("b", 100), ("c", 135)];
+        assert_eq!(releases(&[("1", first), ("2", &[("a", 0), ("c", 130)])], &[]), ["1 100", "21 130"]);
+        let first: &[_] = &[("a", 0), ("b", 100), ("a", 130), ("b", 905)];
+        assert_eq!(releases(&[("1", first), ("2", &[("a", 0), ("b", 900)])], &[]), ["1 100-130", "21 900"]);
     }
 
     #[test]

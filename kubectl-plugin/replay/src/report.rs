@@ -95,7 +95,7 @@ pub struct ReplayedRelease {
     pub verdict: Verdict,
     /// The gate's evidence, or the cause of [`Verdict::NotJudged`].
     pub evidence: String,
-    /// The server errors of a reverted release, if they could be counted.
+    /// The server errors of a reverted release, if they were over twice the usual.
     pub failed_requests: Option<FailedRequests>,
     /// The measurements for charts. Empty beyond [`Options::max_charts`](crate::Options::max_charts).
     #[serde(skip)]

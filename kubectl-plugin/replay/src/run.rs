@@ -147,7 +147,8 @@ impl<'a> Replay<'a> {
         for ((index, found), outcome) in one.releases.iter().enumerate().skip(one.first).zip(&mut one.outcomes) {
             let may_be_fix =
                 found.updates.iter().filter_map(|update| update.replaces).any(|index| one.rejected.contains(&index));
-            if may_be_fix && (outcome.has_failing_baseline || outcome.lacks_metrics) {
+            let has_gap = outcome.lacks_metrics && judge.known.lock().is_some();
+            if has_gap || (may_be_fix && (outcome.has_failing_baseline || outcome.lacks_metrics)) {
                 *outcome = judge.judge(found, self.gate, Extras { rejected: Some(&one.rejected), ..extras }).await?;
             }
             if outcome.decision.verdict == Verdict::RollBack {

@@ -182,6 +182,8 @@ impl Scan<'_> {
                     timeline.clear(start, end);
                 }
                 let interval = known.find_interval(Some(template), start - LONG_STEP, end + LONG_STEP).unwrap_or(step);
+                // A step rounds the time of each sample.
+                let interval = interval.max(step / 2);
                 for (at, _) in points {
                     let end = Timestamp::from_secs_f64(at);
                     timeline.add(template, Span { start: end - step, end, interval });

@@ -180,7 +180,13 @@ impl Search<'_> {
         let scope = Scope { labels: self.labels, namespace, workload: None };
         let cluster = quote_label(&self.labels.cluster);
         let term = |signal: Signal| {
-            format!("count by ({cluster}, {}) ({})", quote_label(signal.pod_label(self.labels)), signal.select(scope))
+            let pod = quote_label(signal.pod_label(self.labels));
+            let mut series = signal.select(scope);
+            if signal == Signal::Revisions {
+                // With only one of the two revisions, an update would seem to take no time.
+                series = format!("{series} and on ({cluster}, {pod}) {}{{{}}}", REVISIONS[0], signal.matchers(scope));
+            }
+            format!("count by ({cluster}, {pod}) ({series})")
         };
         let merge = |terms: &str, pod_label: &str| {
             format!(

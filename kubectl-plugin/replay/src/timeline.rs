@@ -38,6 +38,8 @@ pub(crate) struct Change {
     pub from: String,
     pub to: String,
     pub started_at: Timestamp,
+    /// The time before `started_at` in which neither template had a sample.
+    pub unseen: TimeDelta,
     /// The time from which only the new template ran, unless it never did.
     pub finished_at: Option<Timestamp>,
     /// The start of the next change, or else the last sample of the template.
@@ -109,10 +111,12 @@ impl Timeline {
             // The interval where the last span ends. Older data may be downsampled.
             let mut tolerance = TimeDelta::ZERO;
             for span in spans {
+                // Around a gap, the first and the last samples of two templates differ by up to an interval.
                 let is_replaced = |last: &Span| {
                     let mut others = self.0.iter().filter(|(other, _)| *other != template).flat_map(|(_, spans)| spans);
-                    span.start > last.end + tolerance.min(span.tolerance())
-                        && others.any(|other| other.overlaps(last.end, span.start))
+                    let shortest = tolerance.min(span.tolerance());
+                    span.start > last.end + shortest
+                        && others.any(|other| other.end.min(span.start) - other.start.max(last.end) > shortest)
                 };
                 match merged.last_mut() {
                     Some(last) if !is_replaced(last) => last.extend(span),
@@ -144,13 +148,8 @@ impl Timeline {
             if template != from {
                 let finished_at =
                     active.iter().map(|(_, other)| other.end).fold(run.start + TimeDelta::from_secs(1), Timestamp::max);
-                push_change(
-                    &mut changes,
-                    [from, template],
-                    run.start,
-                    finished_at,
-                    Span { interval: run.interval.min(old.interval), ..run },
-                );
+                let interval = run.interval.min(old.interval);
+                push_change(&mut changes, (from, old), (template, Span { interval, ..run }), finished_at);
             }
             active.push((template, run));
         }
@@ -169,27 +168,22 @@ fn return_to_older(active: &mut Vec<(&str, Span)>, before: Timestamp, changes: &
         active.truncate(position + 1);
         let Some((&(template, run), older)) = active.split_last() else { return };
         let finished_at = older.iter().map(|(_, other)| other.end).fold(last.end, Timestamp::max);
-        push_change(changes, [gone, template], last.end, finished_at, run);
+        push_change(changes, (gone, last), (template, Span { start: last.end, ..run }), finished_at);
     }
 }
 
-fn push_change(
-    changes: &mut Vec<Change>,
-    [from, to]: [&str; 2],
-    started_at: Timestamp,
-    finished_at: Timestamp,
-    run: Span,
-) {
+fn push_change(changes: &mut Vec<Change>, (from, old): (&str, Span), (to, new): (&str, Span), finished_at: Timestamp) {
     if let Some(last) = changes.last_mut() {
-        last.ended_at = started_at;
+        last.ended_at = new.start;
     }
     changes.push(Change {
         from: from.to_owned(),
         to: to.to_owned(),
-        started_at,
+        started_at: new.start,
+        unseen: new.start.saturating_since(old.end),
         finished_at: Some(finished_at),
-        ended_at: run.end,
-        interval: run.interval,
+        ended_at: new.end,
+        interval: new.interval,
     });
 }
 
@@ -236,6 +230,11 @@ pub(crate) mod tests {
     fn rule_100_gap_scale_to_zero_and_missed_scrape_are_no_changes() {
         assert!(changes(&[("a", 0, 60), ("a", 300, 400)]).is_empty());
         assert_eq!(changes(&[("a", 0, 62), ("a", 63, 70), ("b", 60, 100), ("b", 150, 200)]), ["a>b 60-70-200"]);
+    }
+
+    #[test]
+    fn rule_100_gap_during_an_update_is_no_revert() {
+        assert_eq!(changes(&[("a", 0, 63), ("a", 68, 70), ("b", 60, 64), ("b", 67, 200)]), ["a>b 60-70-200"]);
     }
 
     #[test]

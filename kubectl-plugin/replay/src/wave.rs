@@ -13,9 +13,7 @@ use crate::scan::SHORT_STEP;
 
 /// The time after which a hold needs a person. The live gate waits as long before it alerts about a cluster that fails.
 const LONGEST_HOLD: TimeDelta = TimeDelta::from_mins(15);
-/// The longest time for which the queries of a measurement are answered in advance.
-const LONGEST_PREFETCH: TimeDelta = TimeDelta::from_mins(30);
-/// The same once the pause is over, when a verdict can come at any time.
+/// The least time for which the queries of a measurement are answered in advance.
 const SHORTEST_PREFETCH: TimeDelta = TimeDelta::from_mins(3);
 /// The most times that a preflight is repeated at once, as it is for each set of names that it tries.
 const MAX_REPEATS: usize = 8;
@@ -66,16 +64,19 @@ pub(crate) async fn run_gate(
 ) -> Result<Option<Decision>, QueryFailure> {
     let Some(mut now) = schedule.events.first().copied() else { return Ok(None) };
     let mut hold: Option<Decision> = None;
+    let mut rejection = None;
     while now <= schedule.failure_limit {
-        let again_until =
-            schedule.pause_ends_at.clamp(now + SHORTEST_PREFETCH, now + LONGEST_PREFETCH).min(schedule.limit);
+        let again_until = schedule.pause_ends_at.max(now + SHORTEST_PREFETCH).min(schedule.limit);
         let mut due = release.measurements_due(&evidence, now);
         for _ in 0..MAX_REPEATS {
             if due.requests.is_empty() {
                 break;
             }
             let (results, mut facts) = measure(&due.requests, measurer, &evidence, again_until).await?;
-            facts.iter_mut().flatten().for_each(|fact| fact.set_received_at(now));
+            rejection = rejection.or_else(|| find_rejection(&due.requests, &results));
+            for fact in facts.iter_mut().flatten() {
+                fact.set_received_at(now);
+            }
             if let Some(rounds) = &mut rounds {
                 rounds.extend(to_rounds(&due.requests, &results, &facts, &evidence));
             }
@@ -96,11 +97,23 @@ pub(crate) async fn run_gate(
         if hold.as_ref().is_some_and(|hold| now >= hold.at + LONGEST_HOLD) {
             break;
         }
-        measurer.forget(now - LONGEST_PREFETCH);
+        measurer.forget(now);
         let events = schedule.events.iter().copied().chain([schedule.pause_ends_at]);
         now = events.chain(due.next_at).filter(|at| *at > now).fold(now + SHORT_STEP, Timestamp::min);
     }
-    Ok(hold)
+    // The gate holds while a query fails, which says nothing about the release.
+    Ok(rejection.or(hold))
+}
+
+/// Returns the first query of a measurement that the server has rejected. A preflight also tries some that not every server knows.
+fn find_rejection(requests: &[MeasurementRequest], results: &[Vec<QueryResult>]) -> Option<Decision> {
+    let mut measurements = requests.iter().zip(results).filter(|(request, _)| !request.is_preflight());
+    measurements.find_map(|(request, results)| {
+        let failure = results
+            .iter()
+            .find_map(|result| if let QueryResult::Failed(failure) = result { Some(failure) } else { None })?;
+        Some(Decision { verdict: Verdict::NotJudged, at: request.at, evidence: format!("a query failed: {failure}") })
+    })
 }
 
 /// Returns the results and the fact of each request. No data check is sent, because all samples of a history have arrived.

@@ -119,7 +119,7 @@ impl PastGate {
         metrics.all(|metric| metric.source.query_language.unwrap_or_default() == QueryLanguage::PromQl)
     }
 
-    /// Describes the gate: "metrics success-rate and mean-duration of stage prod, with a pause of 5m".
+    /// Describes the gate: "success-rate, mean-duration of stage prod, with a pause of 5m".
     pub fn describe(&self) -> String {
         let names: Vec<_> = self.metrics().into_iter().map(|metric| metric.name).collect();
         let stage = if self.stage.is_empty() { String::new() } else { format!(" of stage {}", self.stage) };

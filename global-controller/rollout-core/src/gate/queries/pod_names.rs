@@ -87,6 +87,7 @@ impl<'a> PodOwner<'a> {
         } else if let Some(whole) = prefix.strip_suffix('-') {
             match whole.rsplit_once('-').filter(|(_, hash)| hash.len() >= HASH_LENGTHS[0] && is_hash(hash)) {
                 Some((name, hash)) => (WorkloadKind::Deployment, name, Some(hash)),
+                None if is_scheduled_job(whole) => return None,
                 None => (WorkloadKind::DaemonSet, whole, None),
             }
         } else {
@@ -96,6 +97,11 @@ impl<'a> PodOwner<'a> {
         };
         name.split('.').all(crds::is_dns_part).then_some(Self { kind, name, template })
     }
+}
+
+/// Returns whether a name ends like that of a `CronJob`'s run, with its time in Unix minutes.
+fn is_scheduled_job(name: &str) -> bool {
+    name.rsplit_once('-').is_some_and(|(_, time)| time.len() == 8 && time.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 #[cfg(test)]
@@ -140,14 +146,13 @@ mod tests {
             ("cart-7d9c8b6f54-", Deployment, "cart", Some("7d9c8b6f54")),
             ("cart-7b9c5-58d6f-", Deployment, "cart-7b9c5", Some("58d6f")),
             ("cart-db-", DaemonSet, "cart-db", None),
-            ("backup-29991234-", DaemonSet, "backup-29991234", None),
             ("ledger#", StatefulSet, "ledger", None),
             (&format!("{long}-7d9c8b"), Deployment, &long, Some("7d9c8b")),
             (&format!("{longer}-7d"), Deployment, &longer, None),
         ] {
             assert_eq!(PodOwner::parse(prefix), Some(PodOwner { kind, name, template }), "{prefix}");
         }
-        for prefix in ["", "-", "#", "a\"}-7d9c8b6f54-", "A-7d9c8b6f54-", "name-without-hash"] {
+        for prefix in ["", "-", "#", "a\"}-7d9c8b6f54-", "A-7d9c8b6f54-", "name-without-hash", "backup-29991234-"] {
             assert_eq!(PodOwner::parse(prefix), None, "{prefix}");
         }
     }
