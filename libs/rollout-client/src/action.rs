@@ -53,7 +53,8 @@ pub enum ActionRequest<'a> {
     Retry {
         /// Whether to retry the members that failed to catch up.
         catch_up: bool,
-        /// The revision. Defaults to that of the spec, or of the run in progress that needs a retry.
+        /// The revision. Defaults to that of the spec, or of the run in progress that needs a retry. With `catch_up`, it
+        /// can only be the accepted one.
         revision: Option<&'a str>,
     },
     /// Resumes a rollout that is on hold after store loss, or after an earlier revision was rejected.
@@ -89,6 +90,17 @@ impl ActionRequest<'_> {
                 return rollback::select_revision(rollout, status, revision, uninstall).map(Some);
             }
             Self::Expedite { revision: None } => return spec_revision(rollout).context(NO_PAYLOAD).map(Some),
+            // A retry of any other revision could release it from quarantine.
+            Self::Retry { catch_up: true, revision: Some(text) } => {
+                let accepted = self.default_revision(rollout, status)?;
+                ensure!(
+                    resolve(rollout, text)?.as_ref() == Some(&accepted),
+                    "cannot catch up to revision {text}: the accepted revision of rollout {} is {}",
+                    rollout.name_any(),
+                    format_revision(status, &accepted)
+                );
+                return Ok(Some(accepted));
+            }
             Self::Approve { revision: Some(text), .. } | Self::Expedite { revision: Some(text) } => {
                 (text, resolve_reviewed(rollout, text)?)
             }
@@ -464,6 +476,18 @@ mod tests {
             ] {
                 assert!(request.to_spec(&rollout, None).is_err(), "{request:?}");
             }
+        }
+    }
+
+    #[test]
+    fn rule_44_catch_up_can_name_only_the_accepted_revision() {
+        let rollout = rollout(&json!({"run": 2, "revision": "bbbbbbbb", "acceptedRevision": "aaaaaaaa",
+                                      "quarantinedRevisions": ["bbbbbbbb"]}));
+        let desired = spec_revision(&rollout).unwrap();
+        for revision in [Some("bbbbbbb"), Some(desired.short())] {
+            assert!(ActionRequest::Retry { catch_up: false, revision }.to_spec(&rollout, None).is_ok());
+            let error = ActionRequest::Retry { catch_up: true, revision }.to_spec(&rollout, None).unwrap_err();
+            assert!(error.to_string().contains("the accepted revision of rollout checkout is"), "{error}");
         }
     }
 

@@ -150,7 +150,7 @@ pub(crate) struct RetryArguments {
     #[arg(long)]
     pub catch_up: bool,
     /// The revision of the spec or of a run in progress: its version, or at least 7 characters of its hash. Required if
-    /// several runs need a retry
+    /// several runs need a retry. With --catch-up, it must be the accepted revision
     #[arg(long)]
     pub revision: Option<String>,
     #[command(flatten)]
