@@ -123,7 +123,12 @@ impl ActionRequest<'_> {
             return Ok(revision);
         }
         // A revision that waits for `resume` has no run yet, so the action is for the latest run.
-        let is_held = status.waiting_on.as_ref().is_some_and(|one| one.reason == Reason::EarlierRevisionRejected);
+        let is_held = match status.waiting_on.as_ref().map(|waiting| &waiting.reason) {
+            Some(Reason::EarlierRevisionRejected) => true,
+            // The status names the rollback of the rejected revision until that has ended.
+            Some(Reason::Rollback) => status.available_actions.contains(&ActionKind::Resume),
+            _ => false,
+        };
         if matches!(self, Self::Resume { .. }) && is_held && revision.is_some() && revision == spec_revision(rollout) {
             return Ok(None);
         }
@@ -488,6 +493,19 @@ mod tests {
             assert!(ActionRequest::Retry { catch_up: false, revision }.to_spec(&rollout, None).is_ok());
             let error = ActionRequest::Retry { catch_up: true, revision }.to_spec(&rollout, None).unwrap_err();
             assert!(error.to_string().contains("the accepted revision of rollout checkout is"), "{error}");
+        }
+    }
+
+    #[test]
+    fn rule_57_held_revision_can_be_resumed_during_the_rollback() {
+        for (reason, actions, is_allowed) in
+            [("Rollback", vec!["Resume"], true), ("Rollback", vec![], false), ("TrafficDropped", vec!["Resume"], false)]
+        {
+            let rollout = rollout(&json!({"run": 2, "revision": "bbbbbbbb", "availableActions": actions,
+                                          "waitingOn": {"reason": reason, "message": ""}}));
+            let held = spec_revision(&rollout).unwrap();
+            let spec = ActionRequest::Resume { revision: Some(held.short()) }.to_spec(&rollout, None);
+            assert_eq!(spec.is_ok(), is_allowed, "{reason} {actions:?}");
         }
     }
 
