@@ -325,8 +325,9 @@ impl Steps<'_> {
         if *is_expedited {
             return self;
         }
-        let fix = self.target.queued.or(self.target.revision);
-        self.revision_action("To expedite the fix", Expedite, fix.map(Revision::short))
+        // The run may have the faulty revision. Without a revision, the command asks the user to confirm that of the spec.
+        let fix = self.target.queued.map(Revision::short);
+        self.revision_action("To expedite the fix", Expedite, fix)
     }
 
     fn for_delay(mut self, delay: &Delay, member: Option<&MemberName>) -> Self {

@@ -253,10 +253,7 @@ fn rule_77_hotfix_that_meets_a_freeze_alerts_and_is_told_every_obstacle() {
         sim.summary().status.waiting_on.unwrap().next_steps.into_iter().filter_map(|step| step.command).collect()
     };
     let unfreeze = "kubectl clusterrollout unfreeze freeze --expedited-only";
-    assert_eq!(
-        commands(&sim),
-        [unfreeze, "kubectl clusterrollout expedite checkout --revision 2821cde --reason REASON"]
-    );
+    assert_eq!(commands(&sim), [unfreeze, "kubectl clusterrollout expedite checkout --reason REASON"]);
     assert_eq!(sim.firing_alerts(), [""; 0], "an ordinary release is meant to wait");
 
     sim.apply_action(ActionKind::Expedite, "v2");
