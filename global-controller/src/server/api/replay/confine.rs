@@ -1,15 +1,19 @@
 //! Finds the namespaces that a query reads, and refuses a query that may read others (rule 46).
 //!
-//! It accepts the tokens that `admission-queries.yaml` in the hub chart accepts, among which a metric name occurs only in a selector
-//! with a namespace matcher. The nesting is left to the server, so the scan takes linear time and also covers MetricsQL.
+//! Like `admission-queries.yaml` in the hub chart, it accepts a sequence of tokens among which a metric name occurs only in a selector
+//! with a namespace matcher, and it accepts the same namespace labels. The nesting is left to the server, so the scan takes linear time
+//! and also covers MetricsQL.
+//!
+//! Unlike a gate, a forwarded query returns whole series. A selector whose label may match another team's series is therefore narrowed.
 
 use std::collections::BTreeSet;
 
 use rollout_core::quote_label;
 
-/// The namespace labels that a gate tries after that of the source.
-const OTHER_NAMESPACE_LABELS: [&str; 4] =
-    ["namespace", "k8s_namespace_name", "k8s.namespace.name", "kubernetes_namespace"];
+/// The labels that name the namespace which a series is about, even if a shared Collector or exporter reports it.
+const SUBJECT_LABELS: [&str; 3] = ["k8s_namespace_name", "k8s.namespace.name", "exported_namespace"];
+/// The labels that name the namespace of the scraped pod, which can be an exporter.
+const TARGET_LABELS: [&str; 2] = ["namespace", "kubernetes_namespace"];
 /// Words that follow an operand. Elsewhere, they are metric names.
 const OPERATORS: [&str; 8] = ["and", "or", "unless", "atan2", "offset", "default", "if", "ifnot"];
 /// Words that are followed by a list of labels.
@@ -30,15 +34,43 @@ pub(super) struct ConfinedQuery {
 /// The error for a query that may read any namespace.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this query may read other namespaces, which requires the deploy verb on all of them; add a namespace matcher with = to \
-     every selector, and remove comments"
+    "this query may read other namespaces, which requires the deploy verb on all of them; remove comments, and add a \
+     matcher with = to every selector, on namespace, k8s_namespace_name, another label with \"namespace\" in its name, or the \
+     label that the source sets in labels.namespace"
 )]
 pub(super) struct Unconfined;
 
+/// What a namespace label says about the owner of a series. A selector relies on the first kind that it has.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum LabelKind {
+    /// One of [`SUBJECT_LABELS`].
+    Subject,
+    /// The namespace label of the source.
+    Source,
+    /// One of [`TARGET_LABELS`]. The label of the source must be absent or agree.
+    Target,
+    /// Any other, such as `source_workload_namespace`, which can name a peer. The label of the source must agree.
+    Unknown,
+}
+
+impl LabelKind {
+    /// Returns `None` unless `label` is a namespace label.
+    fn of(label: &str, source_label: &str) -> Option<Self> {
+        if SUBJECT_LABELS.contains(&label) {
+            Some(Self::Subject)
+        } else if label == source_label {
+            Some(Self::Source)
+        } else if TARGET_LABELS.contains(&label) {
+            Some(Self::Target)
+        } else {
+            (label.contains("namespace") && label.chars().all(is_label_part)).then_some(Self::Unknown)
+        }
+    }
+}
+
 /// Confines a query to the namespaces that its selectors name. `namespace_label` is that of the source.
 ///
-/// Another namespace label can name the exporter of a series, and not its subject. A selector that relies on one therefore gets a
-/// matcher that excludes the series which `namespace_label` assigns to another namespace.
+/// Depending on its [`LabelKind`], a selector gets a further matcher on `namespace_label`.
 pub(super) fn confine_query(query: &str, namespace_label: &str) -> Result<ConfinedQuery, Unconfined> {
     let mut scanner = Scanner { rest: query, namespace_label, confined: ConfinedQuery::default() };
     let mut follows_operand = false;
@@ -210,14 +242,18 @@ impl<'a> Scanner<'a> {
             }
             Ok(())
         })?;
-        let own = equalities.iter().find(|(label, _)| *label == self.namespace_label);
-        let other = equalities.iter().find(|(label, _)| OTHER_NAMESPACE_LABELS.contains(label));
-        let (_, namespace) = own.or(other).ok_or(Unconfined)?;
-        if own.is_none() {
-            let guard = format!("{}=~\"|{namespace}\",", quote_label(self.namespace_label));
-            self.confined.query.insert_str(inside, &guard);
-        }
-        self.confined.namespaces.insert((*namespace).to_owned());
+        let source_label = self.namespace_label;
+        let namespaces =
+            equalities.into_iter().filter_map(|(label, value)| Some((LabelKind::of(label, source_label)?, value)));
+        let (kind, namespace) = namespaces.min_by_key(|(kind, _)| *kind).ok_or(Unconfined)?;
+        let guard = match kind {
+            LabelKind::Subject | LabelKind::Source => String::new(),
+            LabelKind::Target => format!("{}=~\"|{namespace}\",", quote_label(source_label)),
+            // A series without the source's label may still belong to another team, by a label of any other kind.
+            LabelKind::Unknown => format!("{}=\"{namespace}\",", quote_label(source_label)),
+        };
+        self.confined.query.insert_str(inside, &guard);
+        self.confined.namespaces.insert(namespace.to_owned());
         Ok(())
     }
 }
@@ -243,6 +279,8 @@ mod tests {
             r#"a{namespace="shop"} * on (pod) group_left (node) b{namespace="shop"} unless ignoring () c{namespace="shop"}"#,
             r#"a{namespace="shop"} * on (pod) group_left b{namespace="shop"} < +Inf"#,
             r#"sum({"http.requests", namespace="shop"}) without ("k8s.pod.name") or (a{namespace="shop"} offset -5m)"#,
+            r#"a{k8s_namespace_name="shop"} + b{"k8s.namespace.name"="shop"} + c{exported_namespace="shop"}"#,
+            r#"a{namespace="monitoring",k8s_namespace_name="shop"}"#,
             r#"max_over_time(label_replace(a{namespace="shop"}, "b", "$1", "c", "é(.*)")[10m:30s] @ end())"#,
         ] {
             let expected = ConfinedQuery { query: query.to_owned(), namespaces: ["shop".to_owned()].into() };
@@ -258,7 +296,7 @@ mod tests {
             r#"up{namespace=""}"#,
             r#"up{namespace!="shop"}"#,
             r#"up{namespace=~"shop|pay"}"#,
-            r#"up{destination_namespace="shop"}"#,
+            r#"up{team="shop"}"#,
             r#"up{pod="namespace=\"shop\""}"#,
             r#"up{pod='a",namespace="shop'}"#,
             r#"up{namespace="shop"} + up"#,
@@ -278,6 +316,22 @@ mod tests {
             "é",
         ] {
             assert_eq!(confine_query(query, "namespace"), Err(Unconfined), "{query}");
+        }
+    }
+
+    #[test]
+    fn rule_46_label_that_may_name_a_peer_or_an_exporter_opens_no_other_series() {
+        for (query, source_label, expected) in [
+            (
+                r#"a{source_workload_namespace="shop"}"#,
+                "namespace",
+                r#"a{namespace="shop",source_workload_namespace="shop"}"#,
+            ),
+            (r#"a{namespace="shop"}"#, "exported_namespace", r#"a{exported_namespace=~"|shop",namespace="shop"}"#),
+            (r#"a{peer_namespace="pay",namespace="shop"}"#, "namespace", r#"a{peer_namespace="pay",namespace="shop"}"#),
+        ] {
+            let expected = ConfinedQuery { query: expected.to_owned(), namespaces: ["shop".to_owned()].into() };
+            assert_eq!(confine_query(query, source_label), Ok(expected));
         }
     }
 
