@@ -69,7 +69,7 @@ pub(crate) async fn build_report(
     }
     if summary.without_facts > 0 {
         warnings.push(format!(
-            "Stages, holds and retries are incomplete for {} of the releases, because they predate an upgrade of the controller or a loss of its store.",
+            "Stages, holds and retries are incomplete for {} of the releases, because they predate an upgrade of the controller or a loss of its store. The counts of releases and misses may be off too.",
             summary.without_facts
         ));
     }

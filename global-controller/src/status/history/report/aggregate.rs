@@ -54,9 +54,12 @@ fn infer_facts(run: &RunSummary) -> RunFacts {
         Some(RunOutcome::Succeeded | RunOutcome::Superseded | RunOutcome::Abandoned) | None => None,
     };
     let succeeded_at = run.finished_at.as_ref().filter(|_| run.outcome == Some(RunOutcome::Succeeded));
+    // A run that updates a member waits for its health. A successor with no stage left to pass succeeds as it starts (rule 52).
+    let is_immediate = succeeded_at == Some(&run.started_at);
     RunFacts {
+        kind: if is_immediate { RunKind::Successor } else { RunKind::New },
         // A first run may have been a takeover, unless it was rolled back.
-        has_changed: run.run > 1 || stop.is_some(),
+        has_changed: !is_immediate && (run.run > 1 || stop.is_some()),
         succeeded_at: succeeded_at.map(|at| Timestamp::from_time(at).as_millis()),
         stop,
         ..RunFacts::default()
@@ -172,10 +175,10 @@ impl<'a> Release<'a> {
     /// Returns whether a later run of the revision belongs to this release. `is_accepted` says whether the revision has the
     /// rollout's last success.
     fn is_continued_by(&self, run: &ReportedRun, is_accepted: bool) -> bool {
-        if !run.is_inferred {
-            return run.facts.kind != RunKind::New;
+        if run.facts.kind != RunKind::New {
+            return true;
         }
-        is_accepted || self.last.facts.stop.is_some() || self.last.number + 1 == run.number
+        run.is_inferred && (is_accepted || self.last.facts.stop.is_some() || self.last.number + 1 == run.number)
     }
 
     fn add(&mut self, run: &'a ReportedRun, now: Timestamp) {

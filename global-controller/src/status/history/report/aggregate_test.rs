@@ -214,3 +214,12 @@ fn runs_without_facts_are_counted_from_their_outcomes() {
     };
     assert_eq!((total, without_facts), (expected, 2));
 }
+
+#[test]
+fn rule_101_immediate_success_without_facts_is_not_a_release() {
+    // The run that released v1 ended before the period.
+    let mut returned = old_run(6, "v1", "Succeeded");
+    returned["finishedAt"] = returned["startedAt"].clone();
+    let counts = total(&[old_run(5, "v2", "Reverted"), returned]);
+    assert_eq!(counts, ReleaseCounts { releases: 1, stopped: 1, ..ReleaseCounts::default() });
+}
