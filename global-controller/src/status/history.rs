@@ -60,8 +60,14 @@ pub(crate) fn record_finished_runs(
     for run in &after.history.runs {
         let previous = outcome_in(before, run.number);
         if run.outcome != previous {
-            runs.extend(previous.map(|_| read::run_record(after, &RunHistoryEntry { outcome: None, ..run.clone() })));
-            runs.extend(run.outcome.map(|_| read::run_record(after, run)));
+            // The decision that supersedes a run also stores the labels of the next one.
+            let labeled = if before.history.runs.iter().any(|old| old.number == run.number) { before } else { after };
+            let to_record = |run: &RunHistoryEntry| RunRecord {
+                labels: read::copy_labels(labeled),
+                ..read::run_record(after, run)
+            };
+            runs.extend(previous.map(|_| to_record(&RunHistoryEntry { outcome: None, ..run.clone() })));
+            runs.extend(run.outcome.map(|_| to_record(run)));
         }
     }
     record_runs(after, &runs)

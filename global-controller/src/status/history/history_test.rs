@@ -59,6 +59,24 @@ fn run_is_recorded_only_by_the_decision_that_finishes_it() {
 }
 
 #[test]
+fn rule_101_superseded_run_keeps_its_own_labels() {
+    let owned_by = |team: &str, runs| {
+        let mut state = state_after_runs("checkout", "u", runs);
+        state.header.labels = rollout_core::OwnerLabels::select(&[("team".to_owned(), team.to_owned())].into());
+        state
+    };
+    let mut before = owned_by("shop", 1);
+    before.history.runs[0].outcome = None;
+    let mut after = owned_by("pay", 2);
+    after.history.runs[0].outcome = Some(RunOutcome::Superseded);
+    let Some(Op::Put { value, .. }) = record_finished_runs(&before, &after).unwrap() else {
+        panic!("no run was recorded")
+    };
+    let records: [RunRecord; 2] = serde_json::from_slice(&value).unwrap();
+    assert_eq!(records.map(|record| record.labels["team"].clone()), ["shop", "pay"]);
+}
+
+#[test]
 fn abandoned_run_has_an_outcome_and_finish_time() {
     let mut state = state_after_runs("checkout", "u", 1);
     (state.history.runs[0].outcome, state.history.runs[0].finished_at) = (None, None);

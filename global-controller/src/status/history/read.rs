@@ -41,9 +41,14 @@ pub(crate) fn run_record(state: &RolloutState, run: &RunHistoryEntry) -> RunReco
         payload: history.payloads.get(&run.revision).map(payload_lines).unwrap_or_default(),
         scopes: state.scopes_of(&run.revision),
         members: if has_plan { state.plan.len() } else { 0 },
-        labels: header.labels.entries().map(|(key, value)| (key.clone(), value.clone())).collect(),
+        labels: copy_labels(state),
         facts: run.facts.clone(),
     }
+}
+
+/// Returns the labels that the rollout had when its latest run started.
+pub(super) fn copy_labels(state: &RolloutState) -> BTreeMap<String, String> {
+    state.header.labels.entries().map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 /// Converts a run to its API type.
