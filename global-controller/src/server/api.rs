@@ -53,6 +53,8 @@ const DECISION_LIMITS: (usize, usize) = (100, 1_000);
 const PAGE_SIZE: usize = 500;
 /// Maximum number of concurrent history queries.
 const MAX_CONCURRENT_QUERIES: usize = 2;
+/// Maximum number of concurrent reports. Each can hold 40 MB of runs.
+const MAX_CONCURRENT_REPORTS: usize = 1;
 /// Limits for the bodies of authenticated users. Only plans and undo requests are large, so an abort never waits.
 const BODY_LIMITS: BodyLimits = BodyLimits { max_bytes: 2 * 1024 * 1024, small_bytes: 16 * 1024, max_large_bodies: 32 };
 
@@ -66,6 +68,8 @@ pub(super) struct RouteState {
     streams: EventStreams,
     /// Limits concurrent requests that read thousands of records.
     pub query_permits: Arc<Semaphore>,
+    /// Separate from `query_permits`, because a report can read the whole journal.
+    report_permits: Arc<Semaphore>,
 }
 
 impl FromRef<RouteState> for EventStreams {
@@ -98,6 +102,7 @@ pub(crate) fn router(
         payloads: Arc::clone(payloads),
         streams: EventStreams::new(view),
         query_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_QUERIES)),
+        report_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_REPORTS)),
     };
     let routes = Router::new()
         .route("/api/v1/leader", get(get_leader))

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use axum::Router;
 use crds::{DecisionRecord, Payload, Revision, RunOutcome};
+use futures::FutureExt as _;
 use rollout_core::{RolloutState, RunHistoryEntry, RunNumber, TimeDelta};
 use serde_json::{Value, json};
 use store::Op;
 
-use super::{BODY_LIMITS, router};
+use super::{BODY_LIMITS, MAX_CONCURRENT_QUERIES, router};
 use crate::common::records::put;
 use crate::common::{clock, keys};
 use crate::config::DashboardAccess;
@@ -150,6 +151,22 @@ async fn rule_101_report_has_only_the_releases_that_the_user_may_read() {
     for query in ["by=a%20b", "selector=%3D", "sinceSeconds=-1", "other=1"] {
         assert_eq!(api_request(&format!("report?{query}")).bearer("ada").send(&routes).await.status, 400, "{query}");
     }
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unfinished_reports_do_not_block_the_history() {
+    let (replica, routes) = setup(AccessMode::PortForward, Vec::new()).await;
+    let mut reports = Vec::new();
+    for _ in 0..MAX_CONCURRENT_QUERIES {
+        // A report that is polled only once keeps its permit while it waits for the store.
+        let mut report = Box::pin(tokio::task::unconstrained(api_request("report").send(&routes)));
+        report.as_mut().now_or_never();
+        reports.push(report);
+    }
+    let runs = tokio::time::timeout(std::time::Duration::from_secs(30), api_request("runs").send(&routes)).await;
+    assert_eq!(runs.unwrap().status, 200);
+    drop(reports);
     replica.close().await;
 }
 

@@ -80,14 +80,14 @@ impl Viewer for Caller<'_> {
 }
 
 pub(super) async fn get_report(
-    State(RouteState { hub, mirror, store, query_permits, .. }): State<RouteState>,
+    State(RouteState { hub, mirror, store, report_permits, .. }): State<RouteState>,
     Extension(visibility): Extension<Visibility>,
     Extension(grants): Extension<Arc<Grants>>,
     Query(query): Query<ReportQuery>,
 ) -> Result<Json<ReleaseReport>, ErrorResponse> {
     let selection = query.parse_selection().map_err(|problem| (StatusCode::BAD_REQUEST, problem))?;
     // The semaphore is never closed.
-    let _permit = query_permits.acquire().await;
+    let _permit = report_permits.acquire().await;
     let now = clock::now();
     let period = TimeDelta::from_secs(query.since_seconds.unwrap_or(DEFAULT_SECONDS).into());
     let since = (now - period).max(Timestamp::EPOCH);
