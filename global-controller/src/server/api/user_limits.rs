@@ -1,7 +1,8 @@
 //! Limits the concurrent requests of each user, so that one token can neither exhaust memory nor fill a shared queue.
 //!
 //! Excess requests wait, and the connection limit bounds their number. A request without a token has no user. Such a
-//! request cannot fetch a rollout from the hub, and only the shared limits apply to it.
+//! request cannot fetch a rollout from the hub, and only the shared limits apply to it, except that all such replays
+//! count as one user.
 
 use std::sync::Arc;
 
@@ -21,6 +22,8 @@ const MAX_FETCHES_PER_USER: usize = 2;
 const MAX_REPLAY_QUERIES_PER_USER: usize = 4;
 /// Maximum number of other requests of one user. An event stream counts only until it opens.
 const MAX_OTHER_REQUESTS_PER_USER: usize = 4;
+/// The name under which replays without a token are queued. No user has an empty name.
+const TOKENLESS_USER: &str = "";
 
 /// The request limits of a dashboard listener.
 pub(super) struct UserLimits {
@@ -55,9 +58,14 @@ impl UserLimits {
 
 /// Applies the user's own limit. Runs before the body is read, so that it also limits the user's stalled bodies.
 pub(super) async fn limit_user(State(limits): State<Arc<UserLimits>>, request: Request, next: Next) -> Response {
-    let Some(Username(user)) = request.extensions().get() else { return next.run(request).await };
-    let others = if request.uri().path() == "/api/v1/replay/query" { &limits.replays } else { &limits.others };
-    let queue = limits.fetch_queues(&request).unwrap_or(others).get(user.as_ref());
+    let is_replay = request.uri().path().starts_with("/api/v1/replay/");
+    let user: &str = match request.extensions().get::<Username>() {
+        Some(Username(user)) => user,
+        None if is_replay => TOKENLESS_USER,
+        None => return next.run(request).await,
+    };
+    let others = if is_replay { &limits.replays } else { &limits.others };
+    let queue = limits.fetch_queues(&request).unwrap_or(others).get(user);
     // The semaphore is never closed.
     let _permit = queue.acquire().await;
     next.run(request).await
@@ -102,10 +110,13 @@ mod tests {
             ("una", "actions", MAX_FETCHES),
             ("una", "runs", MAX_FETCHES + MAX_OTHER_REQUESTS_PER_USER),
             ("una", "replay/query", MAX_FETCHES + MAX_OTHER_REQUESTS_PER_USER + MAX_REPLAY_QUERIES_PER_USER),
+            ("", "replay/query", MAX_FETCHES + MAX_OTHER_REQUESTS_PER_USER + 2 * MAX_REPLAY_QUERIES_PER_USER),
         ] {
             for _ in 0..5 {
                 let mut request = TestRequest::get(&format!("/api/v1/{path}"));
-                request.0.extensions_mut().insert(Username(user.into()));
+                if !user.is_empty() {
+                    request.0.extensions_mut().insert(Username(user.into()));
+                }
                 let mut response = Box::pin(tokio::task::unconstrained(request.send(&routes)));
                 assert!(response.as_mut().now_or_never().is_none());
                 open_requests.push(response);
