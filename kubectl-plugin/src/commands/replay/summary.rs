@@ -56,7 +56,8 @@ fn compare_verdicts(releases: &[ReplayedRelease]) -> String {
     }
     let false_alarms = count_verdicts(&kept, Verdict::RollBack);
     if false_alarms > 0 {
-        sentences.push(format!("The gate would have rolled back {} that you kept.", count_releases(false_alarms)));
+        sentences
+            .push(format!("The gate would have rolled back {} that you did not revert.", count_releases(false_alarms)));
     }
     sentences.join(" ")
 }
@@ -112,12 +113,12 @@ fn describe_stops(stopped: &[&ReplayedRelease], reverted: usize) -> String {
     )
 }
 
-/// Returns `None` unless the failed requests of all releases were counted, and a rollback would have avoided some.
+/// Sums the failed requests of the releases that have a count. Returns `None` unless a rollback would have avoided some.
 fn describe_avoided_failures(stopped: &[&ReplayedRelease]) -> Option<String> {
     let mut total: u64 = 0;
     let mut avoided: u64 = 0;
-    for release in stopped {
-        let failed = release.failed_requests?;
+    let counted: Vec<_> = stopped.iter().filter_map(|release| release.failed_requests).collect();
+    for failed in &counted {
         total = total.saturating_add(failed.total);
         avoided = avoided.saturating_add(failed.total.saturating_sub(failed.before_rollback));
     }
@@ -125,8 +126,13 @@ fn describe_avoided_failures(stopped: &[&ReplayedRelease]) -> Option<String> {
         return None;
     }
     let percent = u128::from(avoided) * 100 / u128::from(total);
-    let owner = if stopped.len() == 1 { "its" } else { "their" };
-    (percent > 0).then(|| format!(", before {percent}% of {owner} {} failed requests", group_digits(total)))
+    let total = group_digits(total);
+    let requests = match counted.len() {
+        count if count < stopped.len() => format!("the {total} failed requests counted in {count} of them"),
+        1 => format!("its {total} failed requests"),
+        _ => format!("their {total} failed requests"),
+    };
+    (percent > 0).then(|| format!(", before {percent}% of {requests}"))
 }
 
 fn group_digits(number: u64) -> String {
@@ -183,10 +189,13 @@ mod tests {
 
     #[test]
     fn sentences_are_true_for_any_number_of_reverts_and_any_verdicts() {
-        let uncounted = ReplayedRelease { failed_requests: None, ..reverted(RollBack, 5, 0) };
+        let uncounted = || ReplayedRelease { failed_requests: None, ..reverted(RollBack, 5, 0) };
         for (releases, expected) in [
             (vec![kept(Pass), kept(Hold)], "You reverted no release."),
-            (vec![kept(RollBack)], "You reverted no release. The gate would have rolled back 1 release that you kept."),
+            (
+                vec![kept(RollBack)],
+                "You reverted no release. The gate would have rolled back 1 release that you did not revert.",
+            ),
             (
                 vec![reverted(RollBack, 1, 1_000_000)],
                 "You reverted 1 release, after 1 minute. The gate would have stopped it within 2 minutes, before 96% of its \
@@ -197,8 +206,13 @@ mod tests {
                 "You reverted 1 release, after 41 minutes. The gate would have stopped it within 2 minutes.",
             ),
             (
-                vec![reverted(RollBack, 5, 500), reverted(RollBack, 180, 500), uncounted],
-                "You reverted 3 releases, after 5 minutes and 3 hours. The gate would have stopped all 3 within 2 minutes.",
+                vec![reverted(RollBack, 5, 500), reverted(RollBack, 180, 500), uncounted()],
+                "You reverted 3 releases, after 5 minutes and 3 hours. The gate would have stopped all 3 within 2 minutes, before \
+                 96% of the 1,000 failed requests counted in 2 of them.",
+            ),
+            (
+                vec![uncounted()],
+                "You reverted 1 release, after 5 minutes. The gate would have stopped it within 2 minutes.",
             ),
             (vec![reverted(Pass, 41, 500)], "You reverted 1 release, after 41 minutes. The gate would have passed it."),
             (
