@@ -67,6 +67,8 @@ struct Preview {
     /// The members by their change, if a diff was requested.
     transitions: BTreeMap<Transition, Vec<MemberName>>,
     agent_check: AgentCheck,
+    /// The progress deadline of the resolved strategy.
+    deadline_seconds: i64,
 }
 
 /// The path to the spec in a [`PlanRequest`].
@@ -169,7 +171,7 @@ async fn build_plan(
         Ok((preview_without_payloads(&caches, request)?, scopes))
     };
     let (step, scopes) = planner.pool.run(&[], parse).await?;
-    let Preview { mut response, preflight, agent_check, .. } = match step {
+    let Preview { mut response, preflight, agent_check, deadline_seconds, .. } = match step {
         Break(preview) => preview,
         Continue(request) => match planner.reserve_payload_read() {
             Ok(_permit) => {
@@ -201,7 +203,7 @@ async fn build_plan(
         });
         preflight.report(&evidence, &mut response);
     }
-    agent_check.run(planner, &planner.reader(user_client, is_local), &scopes, &mut response).await;
+    agent_check.run(planner, &planner.reader(user_client, is_local), &scopes, deadline_seconds, &mut response).await;
     Ok(response)
 }
 
@@ -397,7 +399,7 @@ fn preview_rollout(
     crate::server::guard::check_synced(caches)?;
     let mut members = caches.member_facts();
     members.extend(extra_members.iter().map(|member| (member.name_any().into(), caches.facts_of(member))));
-    let mut agent_check = AgentCheck::new(&object.spec, bundle);
+    let agent_check = AgentCheck::new(&object.spec, bundle);
     let has_manifests = object.spec.workload.is_none();
     let uid = object.metadata.uid.clone().unwrap_or_default();
     let object = HubRollout::validate(object, bundle);
@@ -413,7 +415,7 @@ fn preview_rollout(
             return Err((StatusCode::UNPROCESSABLE_ENTITY, "the rollout is being deleted".to_owned()));
         }
     };
-    agent_check.deadline_seconds = rollout.failures.progress_deadline_seconds;
+    let deadline_seconds = rollout.failures.progress_deadline_seconds;
     if policies.len() > MAX_POLICIES {
         let message =
             format!("policies: {}: must be at most {MAX_POLICIES}; submit only the changed ones", policies.len());
@@ -437,7 +439,7 @@ fn preview_rollout(
             "deletions are not listed for {unsettled} of the clusters, because the hub does not know what they run now"
         ));
     }
-    Ok(Preview { response, preflight, transitions, agent_check })
+    Ok(Preview { response, preflight, transitions, agent_check, deadline_seconds })
 }
 
 /// Returns the policies as they would be if the `applied` ones were on the hub. The error describes an unreadable one.

@@ -52,8 +52,6 @@ pub(super) struct AgentCheck {
     has_dependencies: bool,
     /// What the comparison of manifests has found. An agent gets only their outlines.
     pub updated_sets: UpdatedSets,
-    /// The progress deadline, which is known once the strategy is resolved.
-    pub deadline_seconds: i64,
 }
 
 impl AgentCheck {
@@ -66,13 +64,7 @@ impl AgentCheck {
             None => build_manifest_queries(spec, bundle).unwrap_or_default(),
         };
         let workload = spec.workload.clone().map(|workload| Workload { set: Vec::new(), ..workload });
-        Self {
-            workload,
-            queries,
-            updated_sets: UpdatedSets::new(),
-            deadline_seconds: 0,
-            has_dependencies: !spec.depends_on.is_empty(),
-        }
+        Self { workload, queries, updated_sets: UpdatedSets::new(), has_dependencies: !spec.depends_on.is_empty() }
     }
 
     /// Returns the member whose agent changes the object of this member.
@@ -81,10 +73,17 @@ impl AgentCheck {
         if is_on_hub { &planner.measurer.caches.hub.hub_member_name } else { member }
     }
 
-    /// Adds the findings to the plan, or the reason why there are none.
-    pub async fn run(&self, planner: &Planner, reader: &PayloadReader<'_>, scopes: &Scopes, plan: &mut PlanResponse) {
+    /// Adds the findings to the plan, or the reason why there are none. `deadline_seconds` is the progress deadline.
+    pub async fn run(
+        &self,
+        planner: &Planner,
+        reader: &PayloadReader<'_>,
+        scopes: &Scopes,
+        deadline_seconds: i64,
+        plan: &mut PlanResponse,
+    ) {
         if !plan.steps.is_empty()
-            && let Err(reason) = self.ask_members(planner, reader, scopes, plan).await
+            && let Err(reason) = self.ask_members(planner, reader, scopes, deadline_seconds, plan).await
         {
             plan.warnings.push(format!("{UNCHECKED}: {reason}"));
         }
@@ -95,6 +94,7 @@ impl AgentCheck {
         planner: &Planner,
         reader: &PayloadReader<'_>,
         scopes: &Scopes,
+        deadline_seconds: i64,
         plan: &mut PlanResponse,
     ) -> Result<(), String> {
         let leader = planner.measurer.store.leadership().borrow().leader.clone();
@@ -107,7 +107,8 @@ impl AgentCheck {
         let _permit =
             timeout(TIMEOUT, planner.preflight_permits.acquire()).await.or(Err("too many plans are running"))?;
         let members = self.sample_members(planner, plan);
-        let asked: Vec<_> = members.iter().map(|member| self.ask_member(planner, member, plan)).collect();
+        let asked: Vec<_> =
+            members.iter().map(|member| self.ask_member(planner, member, deadline_seconds, plan)).collect();
         let answers = join_all(asked).await;
         self.report(members.into_iter().zip(answers).collect(), plan);
         Ok(())
@@ -128,7 +129,13 @@ impl AgentCheck {
         members.into_iter().take(MAX_MEMBERS).map(|(_, name)| name.clone()).collect()
     }
 
-    async fn ask_member(&self, planner: &Planner, member: &str, plan: &PlanResponse) -> Result<PayloadFinding, String> {
+    async fn ask_member(
+        &self,
+        planner: &Planner,
+        member: &str,
+        deadline_seconds: i64,
+        plan: &PlanResponse,
+    ) -> Result<PayloadFinding, String> {
         let content = find_content(plan, member).ok_or("no variant matches")?;
         let query = self.queries.get(&content.variant).ok_or("the payload has too many objects or RBAC rules")?;
         let mut query = query.clone();
@@ -137,8 +144,8 @@ impl AgentCheck {
             object.name = object.name.replace(CLUSTER_PLACEHOLDER, member);
             rollout.clone_from(&plan.name);
         }
-        if let PayloadQuery::Fields { deadline_seconds, .. } = &mut query {
-            *deadline_seconds = self.deadline_seconds;
+        if let PayloadQuery::Fields { deadline_seconds: deadline, .. } = &mut query {
+            *deadline = deadline_seconds;
         }
         if let PayloadQuery::Images { images, .. } = &mut query {
             // The plan lists the images of other kinds as fields.
