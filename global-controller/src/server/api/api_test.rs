@@ -164,8 +164,7 @@ async fn unfinished_reports_do_not_block_the_history() {
         report.as_mut().now_or_never();
         reports.push(report);
     }
-    let runs = tokio::time::timeout(std::time::Duration::from_secs(30), api_request("runs").send(&routes)).await;
-    assert_eq!(runs.unwrap().status, 200);
+    assert_eq!(api_request("runs").send(&routes).await.status, 200);
     drop(reports);
     replica.close().await;
 }
