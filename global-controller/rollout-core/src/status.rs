@@ -30,8 +30,8 @@ use crate::analysis::describe::window::describe_window_result;
 use crate::analysis::sources::mode_without_gate;
 use crate::common::{MemberName, RolloutName, RunNumber, StageName, Timestamp, format};
 use crate::gate::QueryEvidence;
+use crate::holds::may_enter_stage;
 use crate::holds::rollback::incomplete_rollback;
-use crate::holds::{may_enter_stage, may_observe};
 use crate::model::{Inputs, MemberPhase, RolloutState, Run, RunPhase, StageProgress, strategy_key};
 use crate::planning::next_run::{current_run, queued_revision};
 use crate::planning::selection::select_members;
@@ -277,14 +277,7 @@ impl StatusView<'_> {
     }
 
     fn run_waiting(&self, run: &Run) -> WaitingOn {
-        let view = self.rollout_view.of(run);
-        // A run that is about to be replaced waits for whatever holds its replacement.
-        let is_shared = self.current_run().is_some_and(|current| current.id == run.id)
-            || may_observe(view).err() == Some(WaitingOn::Decision);
-        match &self.waiting {
-            Some(waiting) if is_shared => waiting.clone(),
-            _ => reason::run_reason(view),
-        }
+        reason::select_run_reason(self.rollout_view.of(run), self.waiting.as_ref())
     }
 
     fn run_status(&self, run: &Run) -> RunStatus {

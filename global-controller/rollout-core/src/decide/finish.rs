@@ -15,7 +15,7 @@ use crate::progress::category::Category;
 use crate::progress::view::RolloutView;
 use crate::recovery::hub::missing_hold_end;
 use crate::status::alerts;
-use crate::status::reason::{catch_up_hold, earlier_hold, select_reason};
+use crate::status::reason::{catch_up_hold, earlier_hold, select_reason, select_run_reason};
 use crate::status::wait::format_wait;
 use crate::waiting::WaitingOn;
 
@@ -71,8 +71,9 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
 
     let current = current_run(view.state, view.inputs);
     let run = current.or(view.state.run());
+    let is_held = |run: &&Run| select_run_reason(view.of(run), waiting.as_ref()).is_hold();
+    let held_runs: Vec<RunId> = view.state.active_runs().filter(is_held).map(|run| run.id).collect();
     let hold = waiting.filter(WaitingOn::is_hold);
-    let held_run = current.filter(|_| hold.is_some()).map(|run| run.id);
     let hold = hold.map(|hold| HoldReport::of(view, &hold, run, header.held_for.as_ref()));
     // One field serves the catch-up and the earlier runs of a pipeline. If both hold, only the catch-up is reported.
     let last_reason = header.catch_up_held_for.as_ref();
@@ -84,7 +85,7 @@ fn update_holds_and_alerts(draft: &mut Draft<'_>) {
     };
     draft.state.header.held_for = hold.map(|hold| hold.emit(draft, None));
     draft.state.header.catch_up_held_for = other_hold.map(|hold| hold.emit(draft, earlier_run));
-    run_facts::record_holds(&mut draft.state, [held_run, earlier_run], draft.inputs.now);
+    run_facts::record_holds(&mut draft.state, &held_runs, draft.inputs.now);
     let header = &mut draft.state.header;
     header.alerts.raise(new_alerts, &draft.inputs.hub.labels, draft.inputs.now);
     header.alerts.resolve_others(&firing_keys, draft.inputs.now);

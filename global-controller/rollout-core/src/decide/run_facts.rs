@@ -71,12 +71,12 @@ fn find_stop(run: &Run) -> Option<RunStop> {
 }
 
 /// Starts the hold of each progressing run that is in `held`, and ends those of the others.
-pub(super) fn record_holds(state: &mut RolloutState, held: [Option<RunId>; 2], now: Timestamp) {
+pub(super) fn record_holds(state: &mut RolloutState, held: &[RunId], now: Timestamp) {
     let RolloutState { runs, history, .. } = state;
     for run in runs.iter().filter(|run| run.is_progressing()) {
         let entry = history.runs.iter_mut().rfind(|entry| entry.number == run.number);
         let Some(facts) = entry.and_then(|entry| entry.facts.as_mut()) else { continue };
-        if held.contains(&Some(run.id)) {
+        if held.contains(&run.id) {
             facts.held_since = facts.held_since.or(Some(now.as_millis()));
         } else {
             end_hold(facts, now);

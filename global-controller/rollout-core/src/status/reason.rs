@@ -171,8 +171,20 @@ fn check_selection(view: RunView<'_>, rollout: &Rollout) -> Result<(), WaitingOn
 }
 
 /// Returns what a run in progress waits for.
-pub(crate) fn run_reason(view: RunView<'_>) -> WaitingOn {
+fn run_reason(view: RunView<'_>) -> WaitingOn {
     may_end_phase(view).err().unwrap_or(WaitingOn::Decision)
+}
+
+/// Returns the reason that the status shows for a run in progress. `waiting` is that of the rollout.
+pub(crate) fn select_run_reason(view: RunView<'_>, waiting: Option<&WaitingOn>) -> WaitingOn {
+    let RunView { run, rollout: RolloutView { state, inputs, .. } } = view;
+    // A run that is about to be replaced waits for whatever holds its replacement.
+    let is_shared = current_run(state, inputs).is_some_and(|current| current.id == run.id)
+        || may_observe(view).err() == Some(WaitingOn::Decision);
+    match waiting {
+        Some(waiting) if is_shared => waiting.clone(),
+        _ => run_reason(view),
+    }
 }
 
 /// Returns the runs in progress that the rollout's own reason does not describe, each with what only it waits for.

@@ -92,6 +92,17 @@ fn rule_79_alert_without_a_cluster_fails_the_newest_run_and_holds_the_earlier_on
 }
 
 #[test]
+fn rule_101_time_on_hold_counts_for_every_held_run() {
+    let mut sim = three_in_progress();
+    sim.set_stages(&[("dev", "steps: [{setWeight: 101}]")]);
+    sim.run_for(20);
+    assert_runs(&sim, "v3 us Invalid, v4 eu Invalid, v5 dev Invalid");
+    let in_progress = sim.state.history.runs.iter().filter(|run| run.outcome.is_none());
+    let held = in_progress.map(|run| run.facts.as_ref().unwrap().held_millis_at(sim.now.as_millis()));
+    assert_eq!(held.collect::<Vec<_>>(), [20_000; 3]);
+}
+
+#[test]
 fn rule_79_bad_build_rejects_no_earlier_run_through_a_metric_without_a_cluster() {
     let mut sim = pipeline(&[("dev", "soak: 60"), ("eu", "soak: 100")]);
     sim.set_analysis("{interval: 10, metrics: [{name: errors, query: errors, condition: value < 1}]}");
