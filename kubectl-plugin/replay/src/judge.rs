@@ -12,7 +12,7 @@ use rollout_core::{
 };
 
 use crate::coverage::{Limit, SampleQueries};
-use crate::measurer::{Batches, Measurer, PodNames};
+use crate::measurer::{Batches, Measurer, PodNames, Question};
 use crate::members::{
     Member, REVERT_GRACE, build_schedule, limit_to_samples, list_unchanged, name_of, remove_ended, split_waves,
 };
@@ -143,7 +143,7 @@ impl Judge<'_> {
         let pods = self.list_pods(gate, start - LOOKBACK, end).await?;
         let mut measurer = self.new_measurer(gate, members.iter().map(|member| member.value), pods.clone());
         let Some(release) = self.build_release(gate, &members) else { return Ok(None) };
-        let known = self.known.lock().clone();
+        let known = self.find_instrumentation(gate, &members, &pods).await?;
         let mut evidence = known.as_ref().map(|(known, _)| release.assume_instrumentation(known)).unwrap_or_default();
         take_baselines(&release, &mut measurer, &mut evidence).await?;
 
@@ -187,6 +187,32 @@ impl Judge<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the known instrumentation. Until there is one, the first cluster searches for the others, as in a live run.
+    async fn find_instrumentation(
+        &self,
+        gate: &PastGate,
+        members: &[Member<'_>],
+        pods: &PodNames,
+    ) -> Result<Option<(Evidence, Instrumentation)>, QueryFailure> {
+        let is_known = self.known.lock().is_some();
+        if let [first, _, ..] = members
+            && !is_known
+            && let Some(release) = self.build_release(gate, std::slice::from_ref(first))
+        {
+            let mut evidence = Evidence::default();
+            take_baselines(
+                &release,
+                &mut self.new_measurer(gate, [first.value].into_iter(), pods.clone()),
+                &mut evidence,
+            )
+            .await?;
+            if let Some(found) = release.usual_requests(&evidence, &name_of(first.value)).instrumentation {
+                self.known.lock().get_or_insert((evidence, found));
+            }
+        }
+        Ok(self.known.lock().clone())
     }
 
     fn scope(&self) -> Scope<'_> {
@@ -257,8 +283,9 @@ impl Judge<'_> {
             let seconds = (end - found.started_at()).as_secs().max(1);
             let pairs = members.iter().map(|member| release.count_requests(baselines, &name_of(member.value), seconds));
             let pairs: Vec<_> = pairs.collect::<Option<_>>()?;
-            let queries: Vec<_> = pairs.iter().flatten().map(|query| (end, query)).collect();
-            sum_requests(&measurer.run(&queries, end).await.ok()?)
+            let queries: Vec<_> =
+                pairs.iter().flatten().map(|query| Question { query, at: end, again_until: end }).collect();
+            sum_requests(&measurer.run(&queries).await.ok()?)
         };
         let Requests { failed, .. } =
             count_until(reverted_at).await.filter(|all| all.failed > 2.0 * usual_share * all.total)?;

@@ -57,6 +57,15 @@ impl PodNames {
     }
 }
 
+/// A query and its evaluation time.
+#[derive(Clone, Copy)]
+pub(crate) struct Question<'a> {
+    pub query: &'a Query,
+    pub at: Timestamp,
+    /// The time until which the gate is likely to ask the same, for any cluster.
+    pub again_until: Timestamp,
+}
+
 /// The answer to a query for some clusters and times.
 struct Answer {
     times: Times,
@@ -89,19 +98,16 @@ impl<'a> Measurer<'a> {
         Self { server, batches, clusters, pods, answers: BTreeMap::new() }
     }
 
-    /// Returns the result of each query at its time. Later calls are likely to ask the same until `again_until`.
+    /// Returns the result of each query at its time.
     ///
     /// # Errors
     ///
     /// Fails if the server has an outage. A query that it rejects has a result, which the gate judges.
-    pub async fn run(
-        &mut self,
-        queries: &[(Timestamp, &Query)],
-        again_until: Timestamp,
-    ) -> Result<Vec<QueryResult>, QueryFailure> {
+    pub async fn run(&mut self, queries: &[Question<'_>]) -> Result<Vec<QueryResult>, QueryFailure> {
         let mut missing: BTreeMap<(&str, bool, Timestamp), (Times, Vec<&str>)> = BTreeMap::new();
-        let earliest = queries.iter().map(|(at, _)| *at).min().unwrap_or(again_until);
-        for &(at, query) in queries.iter().filter(|(at, query)| self.find(query, *at).is_none()) {
+        let earliest = queries.iter().map(|one| one.at).min().unwrap_or_default();
+        for &Question { query, at, again_until } in queries.iter().filter(|one| self.find(one.query, one.at).is_none())
+        {
             let (template, cluster) = split(query);
             let is_aligned = round_down(at, SHORT_STEP) == at;
             let (wanted, group) = if is_aligned {
@@ -119,7 +125,7 @@ impl<'a> Measurer<'a> {
         for ((template, ..), answers) in missing.into_keys().zip(fetched) {
             self.answers.entry(template.to_owned()).or_default().extend(answers?);
         }
-        let read = |&(at, query): &(Timestamp, &Query)| {
+        let read = |&Question { query, at, .. }: &Question<'_>| {
             let (_, cluster) = split(query);
             let output =
                 self.find(query, at).map_or(QueryOutput::Failed(QueryFailure::Busy), |answer| answer.read(cluster, at));

@@ -252,7 +252,7 @@ impl Search<'_> {
                 format!(r#"label_replace({}, "{SIGNAL_LABEL}", "{index}", "", "")"#, term(*signal))
             };
             let terms: Vec<_> = group.iter().map(tagged).collect();
-            merge(&terms.join(" or "), group.first().map_or("", |(_, signal)| pod_label(*signal)))
+            merge(&unite(&terms), group.first().map_or("", |(_, signal)| pod_label(*signal)))
         };
         let queries: Vec<_> = groups.flat_map(|group| group.chunks(SIGNALS_PER_QUERY)).map(build_query).collect();
         let mut found = self.sample_all(&queries, self.sparse_step()).await?;
@@ -292,6 +292,17 @@ impl Search<'_> {
         let read = |_, series: Vec<(Labels, _)>| found.extend(series.into_iter().map(|(labels, _)| labels));
         self.server.query_in_parts(query, times, self.until - self.since + step, read).await?;
         Ok(found)
+    }
+}
+
+/// Joins terms with `or`, in halves. In a chain, the server would copy the series of the first term once for each of the others.
+fn unite(terms: &[String]) -> String {
+    match terms {
+        [] | [_] => terms.concat(),
+        _ => {
+            let (first, second) = terms.split_at(terms.len() / 2);
+            format!("({}) or ({})", unite(first), unite(second))
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use rollout_core::{
     record_results,
 };
 
-use crate::measurer::Measurer;
+use crate::measurer::{Measurer, Question};
 use crate::report::Verdict;
 use crate::scan::SHORT_STEP;
 
@@ -15,6 +15,8 @@ use crate::scan::SHORT_STEP;
 const LONGEST_HOLD: TimeDelta = TimeDelta::from_mins(15);
 /// The least time for which the queries of a measurement are answered in advance.
 const SHORTEST_PREFETCH: TimeDelta = TimeDelta::from_mins(3);
+/// The age from which the range of a measurement no longer grows, at the default interval.
+const FULL_WINDOW: TimeDelta = TimeDelta::from_mins(2);
 /// The most times that a preflight is repeated at once, as it is for each set of names that it tries.
 const MAX_REPEATS: usize = 8;
 
@@ -37,6 +39,20 @@ pub(crate) struct Schedule {
     pub failure_limit: Timestamp,
 }
 
+impl Schedule {
+    /// Returns the time until which the gate is likely to repeat the queries of a request.
+    fn again_until(&self, request: &MeasurementRequest) -> Timestamp {
+        let age = TimeDelta::from_secs(request.window_seconds);
+        let until = match self.events.last() {
+            _ if request.is_preflight() => request.at,
+            // Only a cluster of the same age has the same range.
+            Some(last) if age < FULL_WINDOW => *last + age,
+            _ => self.pause_ends_at.max(request.at + SHORTEST_PREFETCH),
+        };
+        until.min(self.limit)
+    }
+}
+
 /// Takes the baselines of all updates, and adds them to the evidence.
 pub(crate) async fn take_baselines(
     release: &Release,
@@ -48,7 +64,7 @@ pub(crate) async fn take_baselines(
         if requests.is_empty() {
             break;
         }
-        let (_, facts) = measure(&requests, measurer, evidence, Timestamp::EPOCH).await?;
+        let (_, facts) = measure(&requests, measurer, evidence, |request| request.at).await?;
         evidence.extend(facts.into_iter().flatten());
     }
     Ok(())
@@ -66,13 +82,13 @@ pub(crate) async fn run_gate(
     let mut hold: Option<Decision> = None;
     let mut rejection = None;
     while now <= schedule.failure_limit {
-        let again_until = schedule.pause_ends_at.max(now + SHORTEST_PREFETCH).min(schedule.limit);
         let mut due = release.measurements_due(&evidence, now);
         for _ in 0..MAX_REPEATS {
             if due.requests.is_empty() {
                 break;
             }
-            let (results, mut facts) = measure(&due.requests, measurer, &evidence, again_until).await?;
+            let (results, mut facts) =
+                measure(&due.requests, measurer, &evidence, |one| schedule.again_until(one)).await?;
             rejection = rejection.or_else(|| find_rejection(&due.requests, &results));
             for fact in facts.iter_mut().flatten() {
                 fact.set_received_at(now);
@@ -121,12 +137,15 @@ async fn measure(
     requests: &[MeasurementRequest],
     measurer: &mut Measurer<'_>,
     evidence: &Evidence,
-    again_until: Timestamp,
+    again_until: impl Fn(&MeasurementRequest) -> Timestamp,
 ) -> Result<(Vec<Vec<QueryResult>>, Vec<Option<Fact>>), QueryFailure> {
     let sent = |request: &MeasurementRequest| if request.range_violation.is_some() { 0 } else { request.queries.len() };
-    let queries =
-        requests.iter().flat_map(|request| request.queries.iter().take(sent(request)).map(|query| (request.at, query)));
-    let mut all = measurer.run(&queries.collect::<Vec<_>>(), again_until).await?.into_iter();
+    let mut questions = Vec::new();
+    for request in requests {
+        let (at, again_until) = (request.at, again_until(request));
+        questions.extend(request.queries.iter().take(sent(request)).map(|query| Question { query, at, again_until }));
+    }
+    let mut all = measurer.run(&questions).await?.into_iter();
     let results: Vec<Vec<_>> = requests.iter().map(|request| all.by_ref().take(sent(request)).collect()).collect();
     let facts =
         requests.iter().zip(&results).map(|(request, results)| record_results(request, evidence, results)).collect();
