@@ -112,10 +112,8 @@ impl Sorter<'_> {
     fn add(&mut self, cluster: &str, state: &mut ClusterState, change: &Change, later: &[(&str, Change)]) {
         let replaces = state.templates.last().and_then(|(_, release)| *release);
         let kept = self.count_kept(state, change);
-        let updates = replaces
-            .into_iter()
-            .flat_map(|index| self.releases.get_mut(index))
-            .flat_map(|release| &mut release.updates);
+        let updates =
+            replaces.and_then(|index| self.releases.get_mut(index)).into_iter().flat_map(|one| &mut one.updates);
         for update in updates.filter(|update| update.cluster == cluster && update.ending == Ending::LastSample) {
             update.ending = if kept.is_some() { Ending::Revert } else { Ending::NextRelease };
         }

@@ -7,7 +7,6 @@ use serde_json::json;
 
 use super::*;
 use crate::analysis::QueryMetrics;
-use crate::analysis::prometheus::to_query_result;
 use crate::testing::environment::member_names;
 use crate::testing::gate::{FakePrometheus, member_series};
 use server_client::Secrets;
@@ -30,7 +29,8 @@ async fn query_member_values(prometheus: &FakePrometheus, members: usize) -> Vec
     let queries: Vec<Query> = member_names(members).iter().map(|name| query(name)).collect();
     let input: Vec<_> =
         queries.iter().map(|query| SourceQuery { source: "central", tenant: "", query, at_millis: 1_000 }).collect();
-    let results = run_queries(&sources, &input).await.into_iter().map(|output| to_query_result("central", output));
+    let outputs = run_queries(&sources, &input).await;
+    let results = queries.iter().zip(&outputs).map(|(query, output)| gate_query::read_output(query, "central", output));
     results.map(|result| if let QueryResult::Values(values) = result { Some(values) } else { None }).collect()
 }
 
