@@ -22,8 +22,11 @@ const QUICK_FIX: TimeDelta = TimeDelta::from_hours(2);
 fn list_candidates(usual_rate: Option<f64>) -> [Vec<Loosening>; 4] {
     let minimums =
         ["99%", "98.5%", "98%", "97%", "96%", "95%", "92%", "90%"].into_iter().filter_map(|text| text.parse().ok());
-    // A minimum far below the usual rate would only let bad releases through.
-    let is_near = |minimum: f64, usual: f64| minimum < usual && 1.0 - minimum <= (3.0 * (1.0 - usual)).max(0.0101);
+    // Chance alone crosses a minimum that is just below the usual rate. One that is far below it only lets bad releases through.
+    let is_near = |minimum: f64, usual: f64| {
+        let errors = 1.0 - usual;
+        (1.25 * errors..=(3.0 * errors).max(0.0101)).contains(&(1.0 - minimum))
+    };
     let reachable =
         minimums.filter(|minimum: &Percentage| usual_rate.is_some_and(|usual| is_near(minimum.ratio(), usual)));
     [

@@ -150,11 +150,10 @@ impl Sorter<'_> {
         (!self.releases.iter().any(was_reverted)).then_some(kept)
     }
 
-    /// Returns whether some cluster had one template before the other, and none had them in the other order.
+    /// Returns whether some cluster had one template before the other.
     fn is_earlier(&self, template: &str, other: &str) -> bool {
         let Some((own, others)) = self.positions.get(template).zip(self.positions.get(other)) else { return false };
-        let mut orders = own.iter().filter_map(|(cluster, position)| Some(position < others.get(cluster)?)).peekable();
-        orders.peek().is_some() && orders.all(|is_earlier| is_earlier)
+        own.iter().any(|(cluster, position)| others.get(cluster).is_some_and(|other| position < other))
     }
 
     /// Returns the index of the release that a change belongs to. Its cluster has had the releases up to `latest`, or skipped them.

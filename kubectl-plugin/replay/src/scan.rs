@@ -43,6 +43,22 @@ impl Outline {
         !self.timelines.is_empty()
     }
 
+    /// Gives each revision of a StatefulSet the newest images that ran when it began. No series has both.
+    fn add_images_of_revisions(&mut self) {
+        for (cluster, revisions) in self.timelines.get(&Identity::Hash).into_iter().flatten() {
+            let containers = self.timelines.iter().filter(|(identity, _)| **identity != Identity::Hash);
+            let containers: Vec<_> = containers.filter_map(|(_, all)| Some(all.get(cluster)?.list_runs())).collect();
+            for (revision, Span { start, .. }) in revisions.list_runs().into_iter().filter(|_| !containers.is_empty()) {
+                let images = containers.iter().filter_map(|runs| {
+                    runs.iter().rfind(|(_, run)| (run.start..run.end).contains(&(start + LONG_STEP / 2)))
+                });
+                self.images
+                    .entry(revision.to_owned())
+                    .or_insert_with(|| images.map(|(image, _)| (*image).to_owned()).collect());
+            }
+        }
+    }
+
     /// Returns the values of the cluster label.
     pub fn clusters(&self) -> impl Iterator<Item = &String> {
         self.timelines.values().flat_map(BTreeMap::keys)
@@ -101,8 +117,9 @@ impl Scan<'_> {
         &self,
         name: String,
         kind: WorkloadKind,
-        outline: Outline,
+        mut outline: Outline,
     ) -> Result<Option<Workload>, QueryFailure> {
+        outline.add_images_of_revisions();
         let Outline { signals, timelines, images } = outline;
         let id = MeasuredWorkload { kind: kind.as_str().to_owned(), namespace: self.namespace.to_owned(), name };
         let rank = |(identity, timelines): &(Identity, BTreeMap<String, Timeline>)| {

@@ -15,9 +15,7 @@ async fn rule_100_advised_minimum_passes_the_good_releases_and_stops_the_bad_one
     let reco = &report.workloads[0];
     assert!((reco.usual_rate.unwrap() - 0.9905).abs() < 0.001, "{reco:#?}");
     let analysis = reco.advice.analysis.as_ref().expect("reco gets advice");
-    let minimum = analysis["successRate"]["minimum"].as_str().unwrap();
-    assert!(["99%", "98.5%"].contains(&minimum), "{analysis}");
-    assert_eq!(*analysis, json!({"successRate": {"minimum": minimum}}));
+    assert_eq!(*analysis, json!({"successRate": {"minimum": "98.5%"}}));
 
     let rollout = json!({
         "apiVersion": "rollout.example.com/v1alpha1",
