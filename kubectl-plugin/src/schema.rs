@@ -34,10 +34,12 @@ pub(crate) fn check_object(object: &Value) -> Result<()> {
     Ok(())
 }
 
-/// Returns the paths of the fields in an object's spec that its CRD lacks, such as `spec.analysis.sucessRate`.
+/// Returns the paths of the fields in an object that its CRD lacks, such as `spec.analysis.sucessRate`.
 pub(crate) fn list_unknown_fields(object: &Value) -> Result<Vec<String>> {
     let schema = find_schema(object)?;
-    let mut unknown = Vec::new();
+    let keys = object.as_object().into_iter().flat_map(serde_json::Map::keys);
+    let is_known = |key: &&String| ["apiVersion", "kind", "metadata", "spec", "status"].contains(&key.as_str());
+    let mut unknown: Vec<_> = keys.filter(|key| !is_known(key)).cloned().collect();
     visit(&object["spec"], field_schema(&schema, "spec"), "spec", &mut |value, schema, path| {
         if schema["properties"].is_object() && schema["x-kubernetes-preserve-unknown-fields"] != true {
             let keys = value.as_object().into_iter().flat_map(serde_json::Map::keys);

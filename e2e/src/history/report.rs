@@ -17,6 +17,8 @@ pub struct Report {
     pub workloads: Vec<WorkloadSummary>,
     /// The releases, oldest first.
     pub releases: Vec<ReplayedRelease>,
+    /// What limits the result.
+    pub notes: Vec<String>,
     /// The number of queries that were sent.
     pub queries: u32,
 }

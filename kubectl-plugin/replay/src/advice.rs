@@ -73,7 +73,10 @@ impl<'a> Advisor<'a> {
             return plain(format!("add a metric: the gate passes {} that you reverted", count_releases(missed)));
         }
         if stopped.is_empty() {
-            return plain(self.fits.to_owned());
+            let fixed = self.list(true, |_| true).iter().filter(|found| found.reverted_at.is_none()).count();
+            let suffix =
+                if fixed > 0 { format!(" (you fixed {} forward)", count_releases(fixed)) } else { String::new() };
+            return plain(format!("{}{suffix}", self.fits));
         }
         // One release that the team kept may have been bad. A service that is always below the minimum shows in its baselines.
         let is_usual = stopped.len() > 1 || !self.list(false, |outcome| outcome.has_failing_baseline).is_empty();
@@ -212,9 +215,6 @@ fn describe(settings: &[Loosening], passed: usize, kept: usize, has_others: bool
         phrases.push(format!("{}: {value}", path.last().unwrap_or(&"")));
         *path.iter().fold(&mut analysis, |object, key| &mut object[*key]) = value;
     }
-    let which = if has_others { " kept" } else { "" };
-    Advice {
-        summary: format!("set {} (then {passed} of {kept}{which} pass)", phrases.join(", ")),
-        analysis: Some(analysis),
-    }
+    let which = if has_others { format!("the {kept} that you kept") } else { kept.to_string() };
+    Advice { summary: format!("set {} (then {passed} of {which} pass)", phrases.join(", ")), analysis: Some(analysis) }
 }

@@ -24,7 +24,7 @@ pub enum Error {
     },
     /// The namespace has no pod.
     #[error(
-        "found no pod of namespace {namespace} in the period. {}",
+        "found no pod of namespace {namespace} in the period. {}. If its series have unusual labels, set --namespace-label and --pod-label",
         describe_found("Namespaces with pods:", .others, "Check its name and --since")
     )]
     EmptyNamespace {

@@ -4,17 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{MeasuredWorkload, WorkloadKind};
 use futures::{StreamExt as _, stream};
-use rollout_core::{PastGate, TimeDelta, Timestamp, format_list};
+use rollout_core::{PastGate, TimeDelta, Timestamp, format_list, pod_name_pattern};
 
 use crate::error::Error;
 use crate::options::{Options, Progress, Task};
 use crate::scan::{Outline, PART, Scan};
 use crate::server::Server;
 use crate::signals::{Scope, Search, Signal};
-use crate::workload::Workload;
+use crate::timeline::{Span, Timeline};
+use crate::wave::format_span;
+use crate::workload::{Workload, cluster_name};
 
 /// How far before the period the templates are read. A return to a template from before that looks like a release.
 const LEAD: TimeDelta = TimeDelta::from_days(1);
+
+/// The shortest gap that gets a note. The scan of the whole period sees no shorter one.
+const SHORTEST_NOTED_GAP: TimeDelta = TimeDelta::from_mins(15);
 
 struct Survey<'a> {
     search: Search<'a>,
@@ -27,6 +32,8 @@ struct Survey<'a> {
     has_cluster_label: bool,
     /// The workloads whose releases cannot be found.
     unreadable: Vec<String>,
+    /// Those whose names are too long for the gate to select their pods.
+    unselectable: Vec<String>,
     /// The workloads that the options do not name.
     unwanted: BTreeSet<String>,
 }
@@ -48,6 +55,7 @@ pub(crate) async fn find_workloads(
         other_labels: None,
         has_cluster_label: false,
         unreadable: Vec::new(),
+        unselectable: Vec::new(),
         unwanted: BTreeSet::new(),
     };
     let namespaces = survey.list_namespaces().await?;
@@ -69,12 +77,37 @@ pub(crate) async fn find_workloads(
         workloads.extend(workload.map_err(Error::Query)?);
         progress(Progress { task: Task::FindReleases, done: index + 1, total });
     }
-    let starts =
-        workloads.iter().flat_map(|workload| workload.timelines.values()).filter_map(|timeline| timeline.start());
+    let starts = workloads.iter().flat_map(|workload| workload.timelines.values()).filter_map(Timeline::start);
     if let Some(start) = starts.min().filter(|start| *start > options.since) {
         notes.push(format!("The data begins only at about {}.", start.to_time().0));
     }
+    notes.extend(describe_gaps(&workloads, options.since));
     Ok(workloads)
+}
+
+/// Names the periods in which a cluster has no sample of any workload, because they can hide a release together with its revert.
+fn describe_gaps(workloads: &[Workload], since: Timestamp) -> Option<String> {
+    let mut clusters: BTreeMap<&str, Vec<Span>> = BTreeMap::new();
+    for (cluster, timeline) in workloads.iter().flat_map(|workload| &workload.timelines) {
+        clusters.entry(cluster).or_default().extend(timeline.spans());
+    }
+    let mut gaps = Vec::new();
+    for (cluster, mut spans) in clusters {
+        spans.sort_by_key(|span| span.start);
+        let mut end = spans.first().map_or(since, |span| span.end);
+        for span in spans {
+            if span.start > since && span.start >= end + SHORTEST_NOTED_GAP {
+                gaps.push(format!(
+                    "{} on {} from {}",
+                    format_span(span.start - end),
+                    cluster_name(cluster),
+                    end.to_time().0
+                ));
+            }
+            end = end.max(span.end);
+        }
+    }
+    (!gaps.is_empty()).then(|| format!("A release may be missing where there is no sample: {}.", format_list(&gaps)))
 }
 
 impl<'a> Survey<'a> {
@@ -130,15 +163,23 @@ impl<'a> Survey<'a> {
             let selector = Signal::select(*signal, Scope { labels: self.search.labels, namespace, workload: None });
             self.other_labels = Some((namespace.to_owned(), self.search.list_labels(&selector).await));
         }
-        outlines.retain(|(name, _), outline| {
+        outlines.retain(|(name, kind), outline| {
             if !self.is_wanted(namespace, name) {
                 self.unwanted.insert(name.clone());
                 return false;
             }
-            if !outline.has_templates() {
+            let id = MeasuredWorkload {
+                kind: kind.as_str().to_owned(),
+                namespace: namespace.to_owned(),
+                name: name.clone(),
+            };
+            let has_pattern = pod_name_pattern(&id).is_some();
+            if !has_pattern {
+                self.unselectable.push(name.clone());
+            } else if !outline.has_templates() {
                 self.unreadable.push(name.clone());
             }
-            outline.has_templates()
+            has_pattern && outline.has_templates()
         });
         Ok(outlines)
     }
@@ -150,7 +191,7 @@ impl<'a> Survey<'a> {
         has_workloads: bool,
         notes: &mut Vec<String>,
     ) -> Result<(), Error> {
-        if !has_workloads && self.unreadable.is_empty() {
+        if !has_workloads && self.unreadable.is_empty() && self.unselectable.is_empty() {
             return Err(self.explain_absence(namespaces).await);
         }
         if let Some((namespace, labels)) =
@@ -163,6 +204,12 @@ impl<'a> Survey<'a> {
             notes.push(format!(
                 "No series has the label {label}, so all are one cluster. If another label names the cluster, pass it as --cluster-label. They have: {}.",
                 labels.join(", ")
+            ));
+        }
+        if !self.unselectable.is_empty() {
+            let names = format_list(&self.unselectable);
+            notes.push(format!(
+                "Not replayed, because Kubernetes cuts names of over 56 characters in those of the pods: {names}."
             ));
         }
         if !self.unreadable.is_empty() {

@@ -83,9 +83,13 @@ impl Timeline {
         self.0.len()
     }
 
+    pub fn spans(&self) -> impl Iterator<Item = Span> {
+        self.0.values().flatten().copied()
+    }
+
     /// Returns the time before the first sample.
     pub fn start(&self) -> Option<Timestamp> {
-        self.0.values().flatten().map(|span| span.start).min()
+        self.spans().map(|span| span.start).min()
     }
 
     /// Returns the templates that ran at any time from `start` until `end`.

@@ -48,7 +48,10 @@ pub(crate) async fn run(connection: &Connection, arguments: &ReplayArguments) ->
     let printer = ProgressPrinter::new();
     let result = replay::replay(&*source, &options, &|progress| printer.print(progress)).await;
     printer.clear();
-    let report = result.with_context(|| format!("failed to replay from {name}"))?;
+    let mut report = result.with_context(|| format!("failed to replay from {name}"))?;
+    if arguments.has_end() {
+        report.notes.push("A revert after --until is not seen.".to_owned());
+    }
     // A closed pipe must not lose the page, and a full disk must not lose the report.
     let written = page_file.map(|file| file.write(&html::render_page(&report, &period)?)).transpose();
     match arguments.output {

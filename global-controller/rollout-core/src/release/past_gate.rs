@@ -119,9 +119,14 @@ impl PastGate {
         metrics.all(|metric| metric.source.query_language.unwrap_or_default() == QueryLanguage::PromQl)
     }
 
-    /// Describes the gate: "success-rate, mean-duration of stage prod, with a pause of 5m".
+    /// Describes the gate: "success-rate (minimum 99.5%), errors of stage prod, with a pause of 5m".
     pub fn describe(&self) -> String {
-        let names: Vec<_> = self.metrics().into_iter().map(|metric| metric.name).collect();
+        let describe = |metric: Metric| match (&metric.rule, metric.rule.max_slowdown()) {
+            (Rule::SuccessRate { minimum, .. }, _) => format!("{} (minimum {minimum})", metric.name),
+            (_, Some(factor)) => format!("{} (at most {factor}x)", metric.name),
+            _ => metric.name,
+        };
+        let names: Vec<_> = self.metrics().into_iter().map(describe).collect();
         let stage = if self.stage.is_empty() { String::new() } else { format!(" of stage {}", self.stage) };
         let pause = format::duration(self.replayed_pause_seconds().into());
         format!("{}{stage}, with a pause of {pause}", format::list(&names))

@@ -99,6 +99,11 @@ impl Moment {
 }
 
 impl ReplayArguments {
+    /// Returns whether the user has chosen the end of the period.
+    pub(super) fn has_end(&self) -> bool {
+        self.until.is_some()
+    }
+
     /// Returns the period, which ends `now` at the latest.
     pub fn resolve_period(&self, now: jiff::Timestamp) -> Result<Range<Timestamp>> {
         let until = self.until.map_or(i64::MAX, |until| until.resolve(now)).min(now.as_second());

@@ -43,6 +43,10 @@ impl GateFiles {
         let mut applied = AppliedObjects::default();
         for manifest in objects.into_iter().flat_map(list_items).map(Manifest) {
             let object = manifest.object();
+            ensure!(
+                !object.kind.is_empty(),
+                "the input has a document without a kind; pass a whole ClusterScopeRollout"
+            );
             if !is_in_rollout_group(&manifest) || !GATE_KINDS.contains(&object.kind.as_str()) {
                 applied.others.push(manifest);
                 continue;
@@ -168,6 +172,8 @@ mod tests {
         let with_analysis = |analysis: &str| rollout("cart", &format!("{INLINE}, analysis: {analysis}"));
         for (text, expected) in [
             (strategy(), "no ClusterScopeRollout"),
+            ("spec: {analysis: {}}".to_owned(), "without a kind"),
+            (rollout("cart", INLINE) + "analysis: {}\n", "unknown fields: analysis"),
             ([rollout("a", INLINE), rollout("b", INLINE)].concat(), "2 rollouts (a, b)"),
             (rollout("cart", REFERENCES), "RolloutStrategy standard not found"),
             ([rollout("cart", REFERENCES), strategy()].concat(), "RolloutAnalysisTemplate lag not found"),

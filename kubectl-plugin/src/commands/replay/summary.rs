@@ -128,7 +128,7 @@ fn describe_avoided_failures(stopped: &[&ReplayedRelease]) -> Option<String> {
     let percent = u128::from(avoided) * 100 / u128::from(total);
     let total = group_digits(total);
     let requests = match counted.len() {
-        count if count < stopped.len() => format!("the {total} failed requests counted in {count} of them"),
+        count if count < stopped.len() => format!("the {total} failed requests of the {count} with errors"),
         1 => format!("its {total} failed requests"),
         _ => format!("their {total} failed requests"),
     };
@@ -208,7 +208,7 @@ mod tests {
             (
                 vec![reverted(RollBack, 5, 500), reverted(RollBack, 180, 500), uncounted()],
                 "You reverted 3 releases, after 5 minutes and 3 hours. The gate would have stopped all 3 within 2 minutes, before \
-                 96% of the 1,000 failed requests counted in 2 of them.",
+                 96% of the 1,000 failed requests of the 2 with errors.",
             ),
             (
                 vec![uncounted()],

@@ -38,6 +38,10 @@ pub(super) fn format_report(report: &Report, lists_releases: bool) -> Result<Str
         sections.push(format!("# {}\n{yaml}", sanitize_line(&title)));
     }
     sections.push(report.notes.iter().map(|note| wrap("Note: ", note)).collect());
+    let needs_reason = |one: &ReplayedRelease| one.verdict != Verdict::Pass && one.reverted_at.is_none();
+    if !lists_releases && report.releases.iter().any(needs_reason) {
+        sections.push("For the evidence of each release, name its workload after `replay`.\n".to_owned());
+    }
     sections.retain(|section| !section.is_empty());
     Ok(sections.join("\n"))
 }
@@ -122,8 +126,9 @@ pub(super) fn list_advice(report: &Report) -> Result<Vec<(String, String)>> {
     let mut advice = Vec::new();
     for workload in &report.workloads {
         let Some(analysis) = &workload.advice.analysis else { continue };
-        let yaml = crds::yaml::to_string(&json!({"analysis": analysis})).context("failed to serialize the advice")?;
-        advice.push((format!("For the spec of the rollout of {}:", name_workload(report, workload)), yaml));
+        let yaml = crds::yaml::to_string(&json!({"spec": {"analysis": analysis}}))
+            .context("failed to serialize the advice")?;
+        advice.push((format!("Merge into the rollout of {}:", name_workload(report, workload)), yaml));
     }
     Ok(advice)
 }
@@ -143,10 +148,11 @@ No release in this period: redis.
 
 You reverted 2 releases, after 41 and 63 minutes. The gate would have stopped both within 2 minutes, before 96% of their 18,400 failed requests.
 
-# For the spec of the rollout of reco:
-analysis:
-  successRate:
-    minRequests: 20
+# Merge into the rollout of reco:
+spec:
+  analysis:
+    successRate:
+      minRequests: 20
 
 Note: Pod canaries are not replayed.
 "#;
@@ -164,6 +170,14 @@ Note: Pod canaries are not replayed.
             "{text}"
         );
         assert!(text.contains("No release in this period: data/redis.") && text.contains("of shop/reco:"), "{text}");
+    }
+
+    #[test]
+    fn stopped_release_that_was_not_reverted_points_to_its_evidence() {
+        let report = Report { releases: vec![kept(Verdict::Hold)], ..report() };
+        let hints =
+            [false, true].map(|is_named| format_report(&report, is_named).unwrap().contains("name its workload"));
+        assert_eq!(hints, [true, false]);
     }
 
     #[test]

@@ -92,8 +92,11 @@ impl<'a> PodOwner<'a> {
             }
         } else {
             // The API server has cut the hash. Three characters of it would be the same for two of 40 templates.
-            let (name, hash) = prefix.rsplit_once('-').filter(|(_, hash)| is_hash(hash))?;
-            (WorkloadKind::Deployment, name, Some(hash).filter(|hash| hash.len() > 3))
+            match prefix.rsplit_once('-').filter(|(_, hash)| is_hash(hash)) {
+                Some((name, hash)) => (WorkloadKind::Deployment, name, Some(hash).filter(|hash| hash.len() > 3)),
+                None if prefix.len() == MAX_PREFIX_LENGTH => (WorkloadKind::Deployment, prefix, None),
+                None => return None,
+            }
         };
         name.split('.').all(crds::is_dns_part).then_some(Self { kind, name, template })
     }
@@ -141,7 +144,7 @@ mod tests {
     #[test]
     fn rule_100_pod_name_shows_its_workload_and_template() {
         use WorkloadKind::{DaemonSet, Deployment, StatefulSet};
-        let [long, longer] = [51, 55].map(|length| "a".repeat(length));
+        let [long, longer, cut] = [51, 55, 58].map(|length| "a".repeat(length));
         for (prefix, kind, name, template) in [
             ("cart-7d9c8b6f54-", Deployment, "cart", Some("7d9c8b6f54")),
             ("cart-7b9c5-58d6f-", Deployment, "cart-7b9c5", Some("58d6f")),
@@ -149,6 +152,7 @@ mod tests {
             ("ledger#", StatefulSet, "ledger", None),
             (&format!("{long}-7d9c8b"), Deployment, &long, Some("7d9c8b")),
             (&format!("{longer}-7d"), Deployment, &longer, None),
+            (&cut, Deployment, &cut, None),
         ] {
             assert_eq!(PodOwner::parse(prefix), Some(PodOwner { kind, name, template }), "{prefix}");
         }
