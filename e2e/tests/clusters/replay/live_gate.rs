@@ -8,6 +8,7 @@ use e2e::playground::{ALL_MEMBERS, Playground, Rule};
 use jiff::Timestamp;
 use serde_json::json;
 
+use crate::common::controllers;
 use crate::harmful_releases::service::{MEMBERS, Service};
 use crate::harmful_releases::{HANG, RELEASES};
 
@@ -52,7 +53,8 @@ async fn assert_agreement(playground: &Playground, name: &'static str, traffic: 
     // A replay reads no later sample than the present, and may decide one interval later.
     service.wait_for_series(&format!("timestamp(up) > {}", decided_at + INTERVAL), 1).await;
 
-    for source in [["--prometheus", playground.prometheus().unwrap().url()], ["--source", "default"]] {
+    let controller = controllers::dashboard_url(playground);
+    for source in [["--prometheus", playground.prometheus().unwrap().url()], ["--controller", controller.as_str()]] {
         let arguments = [&["replay", name, "-n", "shop", "--since", "1h", "-o", "json"][..], &source[..]].concat();
         let report = Report::parse(&playground.plugin().run(&arguments).await.unwrap()).unwrap();
         let [replayed] = &report.releases[..] else { panic!("{source:?}: expected one release: {report:#?}") };
