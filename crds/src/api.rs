@@ -10,5 +10,6 @@ pub(crate) mod plan;
 pub(crate) mod receivers;
 pub(crate) mod replay;
 pub(crate) mod report;
+pub(crate) mod run_facts;
 pub(crate) mod runs;
 pub(crate) mod strategy;

@@ -35,7 +35,8 @@ pub use api::plan::{
 };
 pub use api::receivers::{HoldCoverage, TestDelivery};
 pub use api::replay::{ReplayFailure, ReplayOutput, ReplayQuery, ReplayRange, ReplaySource};
-pub use api::report::{ReleaseCounts, ReleaseReport, ReportRow, RunFacts, RunKind, RunStop, StopCause};
+pub use api::report::{ReleaseCounts, ReleaseReport, ReportRow};
+pub use api::run_facts::{RunFacts, RunKind, RunStop, StopCause};
 pub use api::runs::{
     CheckResult, DecisionRecord, EarlierRun, HistoryGaps, MeasurementRound, MetricRound, MetricUnit, RecordedEvent,
     RunDetails, RunList, RunRecord,
