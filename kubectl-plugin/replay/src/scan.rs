@@ -43,7 +43,7 @@ impl Outline {
         !self.timelines.is_empty()
     }
 
-    /// Gives each revision of a StatefulSet the newest images that ran when it began. No series has both.
+    /// Gives each revision of a `StatefulSet` the newest images that ran when it began. No series has both.
     fn add_images_of_revisions(&mut self) {
         for (cluster, revisions) in self.timelines.get(&Identity::Hash).into_iter().flatten() {
             let containers = self.timelines.iter().filter(|(identity, _)| **identity != Identity::Hash);

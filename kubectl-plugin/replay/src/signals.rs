@@ -31,7 +31,7 @@ const DENSE_STEP: TimeDelta = TimeDelta::from_mins(5);
 pub(crate) enum Signal {
     /// The ready containers with their images, from kube-state-metrics.
     Containers,
-    /// The revisions of StatefulSets, from kube-state-metrics.
+    /// The revisions of `StatefulSets`, from kube-state-metrics.
     Revisions,
     /// A metric of the pods themselves, which shows only their names.
     Pods(&'static str, PodLabels),
@@ -40,7 +40,7 @@ pub(crate) enum Signal {
 /// What identifies a pod template. A workload is read in one of these ways, of which the first is the best.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Identity {
-    /// The hash in the names of the pods, or the revision of a StatefulSet.
+    /// The hash in the names of the pods, or the revision of a `StatefulSet`.
     Hash,
     /// The image of the container with this name.
     Image(String),

@@ -152,7 +152,11 @@ impl<'a> Survey<'a> {
         let Search { since, until, .. } = self.search;
         let days = |at: Timestamp| usize::try_from((at - since).as_secs() / PART.as_secs()).unwrap_or(0);
         let report = |done| {
-            (self.progress)(Progress { task: Task::Scan, done: index * days(until) + done, total: count * days(until) })
+            (self.progress)(Progress {
+                task: Task::Scan,
+                done: index * days(until) + done,
+                total: count * days(until),
+            });
         };
         report(0);
         let signals = self.search.find_signals(namespace).await.map_err(Error::Query)?;

@@ -38,6 +38,7 @@ const MAX_WORKLOAD_BYTES: usize = 253;
   kubectl clusterrollout replay -f rollout.yaml")]
 pub(crate) struct ReplayArguments {
     /// Name of a Deployment, StatefulSet or DaemonSet whose releases are listed. Defaults to a summary of all workloads
+    #[allow(clippy::doc_markdown)] // This is help text, not Markdown.
     #[arg(value_parser = parse_workload_name)]
     pub workload: Option<String>,
     /// Base URL of a Prometheus-compatible server. If omitted, a source of the hub is used
