@@ -79,20 +79,21 @@ struct ClusterState {
 /// The changes of all clusters, which are sorted into releases one by one.
 struct Sorter<'a> {
     workload: &'a Workload,
-    /// For each template, the clusters that have had it, each with the number of templates that it had before.
-    positions: BTreeMap<String, BTreeMap<&'a str, usize>>,
+    /// For each template, the clusters that have had it, each with the time at which it first got it.
+    arrivals: BTreeMap<String, BTreeMap<&'a str, Timestamp>>,
     releases: Vec<FoundRelease>,
 }
 
 /// Returns the releases of a workload, oldest first.
 pub(crate) fn find_releases(workload: &Workload) -> Vec<FoundRelease> {
-    let mut sorter = Sorter { workload, positions: BTreeMap::new(), releases: Vec::new() };
+    let mut sorter = Sorter { workload, arrivals: BTreeMap::new(), releases: Vec::new() };
     let mut states = BTreeMap::new();
     let mut changes = Vec::new();
     for (cluster, timeline) in &workload.timelines {
         let (initial, own) = timeline.list_changes();
-        for (position, template) in initial.iter().chain(own.iter().map(|change| &change.to)).enumerate() {
-            sorter.positions.entry(template.clone()).or_default().entry(cluster).or_insert(position);
+        let at_start = initial.iter().map(|template| (template, Timestamp::MIN));
+        for (template, at) in at_start.chain(own.iter().map(|change| (&change.to, change.started_at))) {
+            sorter.arrivals.entry(template.clone()).or_default().entry(cluster).or_insert(at);
         }
         let templates = initial.into_iter().map(|template| (template, None)).collect();
         states.insert(cluster.as_str(), ClusterState { templates, ..ClusterState::default() });
@@ -146,14 +147,15 @@ impl Sorter<'_> {
         }
         // The cluster may have joined after that template, or have skipped it.
         let was_reverted = |release: &FoundRelease| release.reverted_at.is_some() && release.has_template(&change.to);
-        let kept = state.templates.iter().position(|(template, _)| self.is_earlier(&change.to, template))?;
+        let kept = state.templates.iter().position(|(template, _)| self.is_earlier(change, template))?;
         (!self.releases.iter().any(was_reverted)).then_some(kept)
     }
 
-    /// Returns whether some cluster had one template before the other.
-    fn is_earlier(&self, template: &str, other: &str) -> bool {
-        let Some((own, others)) = self.positions.get(template).zip(self.positions.get(other)) else { return false };
-        own.iter().any(|(cluster, position)| others.get(cluster).is_some_and(|other| position < other))
+    /// Returns whether some cluster had the new template of a change, and had moved on to `other` by the time of that change.
+    fn is_earlier(&self, change: &Change, other: &str) -> bool {
+        let Some((own, others)) = self.arrivals.get(&change.to).zip(self.arrivals.get(other)) else { return false };
+        own.iter()
+            .any(|(cluster, at)| others.get(cluster).is_some_and(|later| at < later && *later < change.started_at))
     }
 
     /// Returns the index of the release that a change belongs to. Its cluster has had the releases up to `latest`, or skipped them.
@@ -171,7 +173,7 @@ impl Sorter<'_> {
             let all = self.releases.iter().enumerate().skip(latest.map_or(0, |latest| latest + 1));
             all.rev().filter(|(_, release)| is_open(release))
         };
-        let clusters_of = |template: &String| self.positions.get(template).into_iter().flat_map(BTreeMap::keys);
+        let clusters_of = |template: &String| self.arrivals.get(template).into_iter().flat_map(BTreeMap::keys);
         let has_own_templates = clusters_of(&change.from).count() == 1 && clusters_of(&change.to).count() == 1;
         let is_close = |release: &FoundRelease| {
             let Some(last) = release.updates.last().map(|last| last.change.started_at) else { return false };
