@@ -12,7 +12,7 @@ use rollout_core::{
 };
 
 use crate::coverage::{Limit, SampleQueries};
-use crate::measurer::{Batches, Measurer, PodNames, Question};
+use crate::measurer::{Batches, Measurer, PodNames, TimedQuery};
 use crate::members::{
     Member, REVERT_GRACE, build_schedule, limit_to_samples, list_unchanged, name_of, remove_ended, split_waves,
 };
@@ -284,7 +284,7 @@ impl Judge<'_> {
             let pairs = members.iter().map(|member| release.count_requests(baselines, &name_of(member.value), seconds));
             let pairs: Vec<_> = pairs.collect::<Option<_>>()?;
             let queries: Vec<_> =
-                pairs.iter().flatten().map(|query| Question { query, at: end, again_until: end }).collect();
+                pairs.iter().flatten().map(|query| TimedQuery { query, at: end, again_until: end }).collect();
             sum_requests(&measurer.run(&queries).await.ok()?)
         };
         let Requests { failed, .. } =

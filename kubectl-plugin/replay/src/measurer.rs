@@ -59,7 +59,7 @@ impl PodNames {
 
 /// A query and its evaluation time.
 #[derive(Clone, Copy)]
-pub(crate) struct Question<'a> {
+pub(crate) struct TimedQuery<'a> {
     pub query: &'a Query,
     pub at: Timestamp,
     /// The time until which the gate is likely to ask the same, for any cluster.
@@ -103,10 +103,11 @@ impl<'a> Measurer<'a> {
     /// # Errors
     ///
     /// Fails if the server has an outage. A query that it rejects has a result, which the gate judges.
-    pub async fn run(&mut self, queries: &[Question<'_>]) -> Result<Vec<QueryResult>, QueryFailure> {
+    pub async fn run(&mut self, queries: &[TimedQuery<'_>]) -> Result<Vec<QueryResult>, QueryFailure> {
         let mut missing: BTreeMap<(&str, bool, Timestamp), (Times, Vec<&str>)> = BTreeMap::new();
         let earliest = queries.iter().map(|one| one.at).min().unwrap_or_default();
-        for &Question { query, at, again_until } in queries.iter().filter(|one| self.find(one.query, one.at).is_none())
+        for &TimedQuery { query, at, again_until } in
+            queries.iter().filter(|one| self.find(one.query, one.at).is_none())
         {
             let (template, cluster) = split(query);
             let is_aligned = round_down(at, SHORT_STEP) == at;
@@ -125,7 +126,7 @@ impl<'a> Measurer<'a> {
         for ((template, ..), answers) in missing.into_keys().zip(fetched) {
             self.answers.entry(template.to_owned()).or_default().extend(answers?);
         }
-        let read = |&Question { query, at, .. }: &Question<'_>| {
+        let read = |&TimedQuery { query, at, .. }: &TimedQuery<'_>| {
             let (_, cluster) = split(query);
             let output =
                 self.find(query, at).map_or(QueryOutput::Failed(QueryFailure::Busy), |answer| answer.read(cluster, at));

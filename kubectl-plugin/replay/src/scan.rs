@@ -74,7 +74,7 @@ struct Window {
 }
 
 impl Scan<'_> {
-    /// Returns the workloads by name and kind. `on_part` is told the time up to which a signal has been read.
+    /// Returns the workloads by name and kind. `on_part` gets the time up to which a signal has been read.
     pub async fn outline(
         &self,
         signals: &[Signal],

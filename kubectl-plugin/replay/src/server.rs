@@ -85,7 +85,7 @@ impl<'a> Server<'a> {
             .then(|| QueryRange { start_millis: times.first.as_millis(), step_seconds: times.step.as_secs() });
         let request = QueryRequest { query, at_millis: times.last.as_millis(), range };
         let at = (times.last - Timestamp::EPOCH).as_secs_f64();
-        // The permit is kept during a wait, so that a server in trouble gets fewer queries. The semaphore is never closed.
+        // The permit is kept during a wait, so that an overloaded server gets fewer queries. The semaphore is never closed.
         let _permit = self.permits.acquire().await;
         let mut attempts = 0;
         loop {

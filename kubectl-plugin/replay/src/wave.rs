@@ -7,7 +7,7 @@ use rollout_core::{
     record_results,
 };
 
-use crate::measurer::{Measurer, Question};
+use crate::measurer::{Measurer, TimedQuery};
 use crate::report::Verdict;
 use crate::scan::SHORT_STEP;
 
@@ -140,12 +140,12 @@ async fn measure(
     again_until: impl Fn(&MeasurementRequest) -> Timestamp,
 ) -> Result<(Vec<Vec<QueryResult>>, Vec<Option<Fact>>), QueryFailure> {
     let sent = |request: &MeasurementRequest| if request.range_violation.is_some() { 0 } else { request.queries.len() };
-    let mut questions = Vec::new();
+    let mut queries = Vec::new();
     for request in requests {
         let (at, again_until) = (request.at, again_until(request));
-        questions.extend(request.queries.iter().take(sent(request)).map(|query| Question { query, at, again_until }));
+        queries.extend(request.queries.iter().take(sent(request)).map(|query| TimedQuery { query, at, again_until }));
     }
-    let mut all = measurer.run(&questions).await?.into_iter();
+    let mut all = measurer.run(&queries).await?.into_iter();
     let results: Vec<Vec<_>> = requests.iter().map(|request| all.by_ref().take(sent(request)).collect()).collect();
     let facts =
         requests.iter().zip(&results).map(|(request, results)| record_results(request, evidence, results)).collect();
