@@ -140,7 +140,7 @@ fn event_of_a_hold_has_the_text_of_the_status() {
     let waiting =
         assert_frame(&sim, "GateFailed", "Users are probably affected.", "all pods on 1 of 2 clusters (staging1)");
     assert_abort_is_first(&sim, &waiting, AlertKind::GateFailed);
-    assert!(events(&lines, "GateFailed")[0].ends_with(&sim.message()), "{lines:#?}");
+    assert!(events(&lines, "GateFailed")[0].ends_with(&sim.replace_hashes(sim.message())), "{lines:#?}");
 }
 
 #[test]
