@@ -92,6 +92,13 @@ impl History {
         releases.sort_by_key(|release| release.started_at);
         Self { spec, releases, loss: None, instances }
     }
+
+    /// Makes a tenth of the requests of a cluster fail in a period, whatever the version.
+    pub fn add_outage(&mut self, cluster: &str, period: &Range<u32>) {
+        for instance in self.instances.iter_mut().filter(|instance| instance.cluster == cluster) {
+            instance.outages.push(period.clone());
+        }
+    }
 }
 
 struct Planner<'a> {
@@ -108,12 +115,13 @@ impl Planner<'_> {
         for ((started_at, kind), version) in self.draw_schedule(workload).into_iter().zip(2_u32..) {
             let templates = self.draw_templates(workload, version, kind);
             let stagger = self.choose(&[0, MINUTE, 4 * MINUTE]).min(20 * MINUTE / self.spec.clusters);
-            self.update(&mut instances, &templates, started_at, stagger);
+            self.update(&mut instances, &templates, started_at, self.spec.stagger.unwrap_or(stagger));
             let mut reverted_at = None;
             if kind == ReleaseKind::Good {
                 current = templates;
             } else {
-                let at = started_at + self.random.random_range(35 * MINUTE..70 * MINUTE);
+                let delay = self.spec.stagger.unwrap_or(0) * (self.spec.clusters - 1);
+                let at = started_at + delay + self.random.random_range(35 * MINUTE..70 * MINUTE);
                 self.update(&mut instances, &current, at, 0);
                 reverted_at = Some(at);
             }

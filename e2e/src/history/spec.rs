@@ -26,6 +26,8 @@ pub struct Spec {
     pub clusters: u32,
     /// The workloads, each of which runs three pods on every cluster.
     pub workloads: Vec<Workload>,
+    /// The time between the updates of two clusters. `None` for a random one of up to four minutes.
+    pub stagger: Option<u32>,
     /// The time between two samples of a series.
     pub scrape_interval: u32,
     /// The names of the request metrics.
@@ -48,6 +50,7 @@ impl Spec {
             hours: 24,
             clusters: 3,
             workloads: Workload::four(""),
+            stagger: None,
             scrape_interval: 30,
             convention: Convention::Prometheus,
             cluster_label: Some("cluster"),

@@ -9,7 +9,7 @@ mod servers;
 
 use crds::WorkloadKind;
 use e2e::history::ReleaseKind::{Errors, Good, Hang, Slow};
-use e2e::history::{Backend, Convention, History, Report, Spec, Verdict, Workload};
+use e2e::history::{Backend, Convention, History, MINUTE, Report, Spec, Verdict, Workload};
 
 use crate::common::past::Past;
 
@@ -51,6 +51,16 @@ async fn rule_100_five_seeds_have_their_releases_reverts_and_verdicts() {
 #[ignore = "make test-long"]
 async fn rule_100_five_seeds_of_three_days_have_their_releases_reverts_and_verdicts() {
     assert_five_seeds(72, 6).await;
+}
+
+#[tokio::test]
+async fn rule_100_cluster_that_already_fails_does_not_hide_a_bad_release_on_a_later_one() {
+    let mut history = History::generate(Spec { hours: 5, stagger: Some(70 * MINUTE), ..one_bad_release("shop") });
+    let started_at = history.releases[0].started_at;
+    history.add_outage("prod-1", &(started_at - 20 * MINUTE..started_at + 20 * MINUTE));
+    let past = Past::load(Backend::Prometheus, vec![history]).await;
+    let report = past.assert_replayed("shop", &[]).await;
+    assert!(report.releases[0].evidence.contains("prod-2"), "{report:#?}");
 }
 
 #[tokio::test]

@@ -71,6 +71,7 @@ struct Findings {
     /// The first cluster that would not have been updated.
     obstacle: Option<(Decision, Obstacle)>,
     usual_rates: Vec<f64>,
+    /// The baselines of the last wave.
     baselines: Evidence,
     rounds: Vec<MeasurementRound>,
 }
@@ -98,7 +99,9 @@ impl Judge<'_> {
                 Err(failure @ QueryFailure::Unreachable(_)) => return Err(failure),
                 Err(failure) => findings.skip(started_at, format!("a query failed: {failure}")),
             }
-            if findings.obstacle.is_some() || last.as_ref().is_some_and(|last| last.verdict != Verdict::Pass) {
+            // The live gate only postpones a cluster that already fails, and goes on with the others.
+            let lacks_metrics = matches!(findings.obstacle, Some((_, Obstacle::NoRequestMetrics(_))));
+            if lacks_metrics || last.as_ref().is_some_and(|last| last.verdict != Verdict::Pass) {
                 break;
             }
         }
@@ -150,17 +153,15 @@ impl Judge<'_> {
         let usual: Vec<_> =
             wave.iter().map(|update| release.usual_requests(&evidence, &name_of(&update.cluster))).collect();
         findings.usual_rates.extend(usual.iter().filter_map(|usual| usual.success_rate));
-        findings.baselines = evidence.clone();
         let found = usual.iter().find_map(|usual| usual.instrumentation);
-        if let Some(found) = found {
-            self.known.lock().get_or_insert_with(|| (evidence.clone(), found));
-        }
+        self.remember(&evidence, found);
         // If other releases have request metrics, their absence is a gap.
         let found = found.or(known.map(|(_, known)| known));
         let counter = found.map(|found| Signal::Pods(found.series_name(), found.labels()));
         let samples = SampleQueries { server: self.server, scope: self.scope(), pods: &pods, counter };
         limit_to_samples(&mut members, self.workload, samples, [start, end]).await?;
         members.retain(|member| admit(member, &release, &evidence, extras, findings));
+        findings.baselines = evidence;
 
         // If the data of some clusters ends before the verdict, the others can still show that the release is bad.
         while members.iter().any(|member| member.update.is_some()) {
@@ -170,7 +171,7 @@ impl Judge<'_> {
             schedule.failure_limit = schedule.failure_limit.min(end);
             let mut rounds = Vec::new();
             let kept = extras.keeps_rounds.then_some(&mut rounds);
-            let decision = run_gate(&release, &schedule, &mut measurer, evidence.clone(), kept).await?;
+            let decision = run_gate(&release, &schedule, &mut measurer, findings.baselines.clone(), kept).await?;
             let first = remove_ended(&mut members, &schedule);
             let is_last = first.is_none() || members.iter().all(|member| member.update.is_none());
             if decision.is_some() || is_last {
@@ -208,11 +209,16 @@ impl Judge<'_> {
                 &mut evidence,
             )
             .await?;
-            if let Some(found) = release.usual_requests(&evidence, &name_of(first.value)).instrumentation {
-                self.known.lock().get_or_insert((evidence, found));
-            }
+            self.remember(&evidence, release.usual_requests(&evidence, &name_of(first.value)).instrumentation);
         }
         Ok(self.known.lock().clone())
+    }
+
+    /// Keeps the first instrumentation that is found.
+    fn remember(&self, evidence: &Evidence, found: Option<Instrumentation>) {
+        if let Some(found) = found {
+            self.known.lock().get_or_insert_with(|| (evidence.clone(), found));
+        }
     }
 
     fn scope(&self) -> Scope<'_> {
