@@ -32,8 +32,8 @@ struct Arguments {
 }
 
 struct Measurement {
-    /// The name, the value and the number of decimals of each figure.
-    figures: Vec<(&'static str, f64, usize)>,
+    /// The name, the value and the number of decimals of each row.
+    rows: Vec<(&'static str, f64, usize)>,
     comparison: Comparison,
 }
 
@@ -48,7 +48,7 @@ async fn run() -> Result<ExitCode> {
     let tenth = measure(&arguments, FULL_HOURS.div_ceil(10), &progress).await?;
     let full = measure(&arguments, FULL_HOURS, &progress).await?;
     println!("{:<28} {:>10} {:>10} {:>8}", "", "A TENTH", "FULL", "GROWTH");
-    for (&(name, small, decimals), &(_, large, _)) in tenth.figures.iter().zip(&full.figures) {
+    for (&(name, small, decimals), &(_, large, _)) in tenth.rows.iter().zip(&full.rows) {
         let growth = if small > 0.0 { format!("{:.1}x", large / small) } else { "-".to_owned() };
         println!("{name:<28} {small:>10.decimals$} {large:>10.decimals$} {growth:>8}");
     }
@@ -82,7 +82,7 @@ async fn measure(arguments: &Arguments, hours: u32, progress: &Progress) -> Resu
     let report = Report::parse(&output)?;
     let comparison = report.compare(&history);
     let releases = history.releases.len();
-    let figures = vec![
+    let rows = vec![
         ("Hours", f64::from(hours), 0),
         ("Seconds", seconds, 1),
         ("Plugin's peak memory (MiB)", memory.await? as f64 / 1024.0, 0),
@@ -94,7 +94,7 @@ async fn measure(arguments: &Arguments, hours: u32, progress: &Progress) -> Resu
         ("Wrong verdicts", comparison.wrong_verdicts.len() as f64, 0),
         ("Queries per release", f64::from(report.queries) / releases as f64, 1),
     ];
-    Ok(Measurement { figures, comparison })
+    Ok(Measurement { rows, comparison })
 }
 
 /// Returns the last peak that a process showed before it exited.

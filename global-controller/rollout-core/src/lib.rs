@@ -62,6 +62,7 @@ pub use analysis::assess::hold::GateHold;
 pub use analysis::assess::preflight::PreflightFinding;
 pub use analysis::describe::delays::Delay;
 pub use analysis::describe::facts::describe_fact;
+pub use analysis::describe::numbers::format_rate;
 pub use analysis::measure::data_end::DataState;
 pub use analysis::measure::requests::{has_request_counts, is_failed_rate};
 pub use analysis::probe::alerts::alert_queries;

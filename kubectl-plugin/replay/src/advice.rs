@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::judge::{Extras, Judge, Outcome};
 use crate::releases::FoundRelease;
-use crate::report::{Advice, Verdict};
+use crate::report::{Advice, Verdict, count_releases};
 
 /// The most settings in one advice.
 const MAX_SETTINGS: usize = 2;
@@ -202,10 +202,6 @@ impl<'a> Advisor<'a> {
             .try_collect()
             .await
     }
-}
-
-fn count_releases(count: usize) -> String {
-    if count == 1 { "1 release".to_owned() } else { format!("{count} releases") }
 }
 
 fn describe(settings: &[Loosening], passed: usize, kept: usize, has_others: bool) -> Advice {

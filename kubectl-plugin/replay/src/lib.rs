@@ -28,5 +28,5 @@ mod workload;
 
 pub use error::Error;
 pub use options::{Options, Progress, Source, Task};
-pub use report::{Advice, FailedRequests, ReplayedRelease, Report, Verdict, WorkloadSummary};
+pub use report::{Advice, FailedRequests, ReplayedRelease, Report, Verdict, WorkloadSummary, count_releases};
 pub use run::replay;

@@ -80,7 +80,7 @@ pub struct ReplayedRelease {
     pub version: String,
     /// The images, if kube-state-metrics shows them.
     pub images: Vec<String>,
-    /// The updated clusters, in the order of their updates.
+    /// The updated clusters, in the order of their updates. Series without the cluster label are the cluster `(unlabeled)`.
     pub clusters: Vec<String>,
     /// The start of the first update.
     #[serde(serialize_with = "as_time")]
@@ -110,6 +110,11 @@ pub struct FailedRequests {
     pub total: u64,
     /// Those until the gate would have rolled back. It equals `total` for any other verdict.
     pub before_rollback: u64,
+}
+
+/// Formats a number as "1 release" or "2 releases".
+pub fn count_releases(count: usize) -> String {
+    if count == 1 { "1 release".to_owned() } else { format!("{count} releases") }
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]

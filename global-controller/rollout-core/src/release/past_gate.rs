@@ -29,6 +29,10 @@ pub struct PastGate {
     /// The longest pause or soak that the stage states, or 0.
     pause_seconds: u32,
     settings: Arc<GateSettings>,
+    /// The gate of the stage, with the parts that cannot be replayed.
+    whole: Option<Gate>,
+    /// The metrics that can be replayed, as the one source measures them.
+    metrics: Vec<Arc<Metric>>,
 }
 
 /// A setting of `analysis` that lets more releases pass.
@@ -66,28 +70,25 @@ impl PastGate {
             ..GateSettings::default()
         });
         let Some(Rollout { pipeline, .. }) = rollout else {
-            return Self {
-                analysis: None,
-                stage: StageName::unnamed(),
-                pause_seconds: DEFAULT_PAUSE_SECONDS,
-                settings,
-            };
+            return Self::build(None, StageName::unnamed(), DEFAULT_PAUSE_SECONDS, settings);
         };
         let index = pipeline.stages.iter().rposition(|stage| !stage.is_trivial() || stage.analysis.is_some());
         let index = index.unwrap_or(0);
         let stage = pipeline.stage_at(index);
         let analysis = pipeline.analysis_of(index).cloned();
-        Self { analysis, stage: stage.name.clone(), pause_seconds: stage.longest_pause(), settings }
+        Self::build(analysis, stage.name.clone(), stage.longest_pause(), settings)
+    }
+
+    fn build(analysis: Option<Analysis>, stage: StageName, pause_seconds: u32, settings: Arc<GateSettings>) -> Self {
+        let whole = Gate::of_stage(analysis.as_ref(), pause_seconds > 0, &settings.current_defaults());
+        let replayable = whole.iter().flat_map(|gate| &gate.metrics).filter(|metric| find_omission(metric).is_none());
+        let metrics = replayable.map(|metric| Arc::new(move_to_source(Metric::clone(metric)))).collect();
+        Self { analysis, stage, pause_seconds, settings, whole, metrics }
     }
 
     /// Returns the workloads that the gate of `rollout` measures.
     pub fn list_workloads(&self, rollout: &Rollout) -> Vec<MeasuredWorkload> {
-        let listed: Vec<_> = self
-            .build_whole()
-            .iter()
-            .flat_map(|gate| &gate.metrics)
-            .flat_map(|metric| metric.workloads.clone())
-            .collect();
+        let listed: Vec<_> = self.all_metrics().flat_map(|metric| metric.workloads.clone()).collect();
         match &rollout.payload {
             Some(payload) if listed.is_empty() => list_workloads(&payload.content, ""),
             _ => listed,
@@ -105,28 +106,27 @@ impl PastGate {
 
     /// Returns whether any metric can be replayed.
     pub fn has_metrics(&self) -> bool {
-        !self.metrics().is_empty()
+        !self.metrics.is_empty()
     }
 
     /// Returns whether a user has written none of the queries.
     pub fn is_built_in(&self) -> bool {
-        self.metrics().iter().all(|metric| metric.built_in.is_some())
+        self.metrics.iter().all(|metric| metric.built_in.is_some())
     }
 
     /// Returns whether all queries are PromQL, which can be batched.
     pub fn is_promql(&self) -> bool {
-        let mut metrics = self.build_whole().into_iter().flat_map(|gate| gate.metrics);
-        metrics.all(|metric| metric.source.query_language.unwrap_or_default() == QueryLanguage::PromQl)
+        self.all_metrics().all(|metric| metric.source.query_language.unwrap_or_default() == QueryLanguage::PromQl)
     }
 
     /// Describes the gate: "success-rate (minimum 99.5%), errors of stage prod, with a pause of 5m".
     pub fn describe(&self) -> String {
-        let describe = |metric: Metric| match (&metric.rule, metric.rule.max_slowdown()) {
+        let describe = |metric: &Arc<Metric>| match (&metric.rule, metric.rule.max_slowdown()) {
             (Rule::SuccessRate { minimum, .. }, _) => format!("{} (minimum {minimum})", metric.name),
             (_, Some(factor)) => format!("{} (at most {factor}x)", metric.name),
-            _ => metric.name,
+            _ => metric.name.clone(),
         };
-        let names: Vec<_> = self.metrics().into_iter().map(describe).collect();
+        let names: Vec<_> = self.metrics.iter().map(describe).collect();
         let stage = if self.stage.is_empty() { String::new() } else { format!(" of stage {}", self.stage) };
         let pause = format::duration(self.replayed_pause_seconds().into());
         format!("{}{stage}, with a pause of {pause}", format::list(&names))
@@ -134,7 +134,7 @@ impl PastGate {
 
     /// Lists the parts of the gate that cannot be replayed, each with the reason.
     pub fn list_omissions(&self) -> Vec<String> {
-        let Some(gate) = self.build_whole() else { return Vec::new() };
+        let Some(gate) = &self.whole else { return Vec::new() };
         let describe = |metric: &Arc<Metric>| Some(format!("metric {} ({})", metric.name, find_omission(metric)?));
         let alerts = (!gate.alerts.is_empty()).then(|| "alerts".to_owned());
         gate.metrics.iter().filter_map(describe).chain(alerts).collect()
@@ -142,7 +142,7 @@ impl PastGate {
 
     /// Returns the gate as it would be if a user wrote this setting in its `analysis`, or `None` if that loosens no metric.
     pub fn loosen(&self, loosening: Loosening) -> Option<Self> {
-        let is_stricter = |metric: &Metric| match (loosening, &metric.rule) {
+        let is_stricter = |metric: &Arc<Metric>| match (loosening, &metric.rule) {
             (Loosening::Minimum(new), Rule::SuccessRate { minimum, .. }) => new.ratio() < minimum.ratio(),
             (Loosening::MinRequests(new), Rule::SuccessRate { min_requests, .. }) => new < *min_requests,
             (Loosening::MaxSlowdown(new), Rule::Duration { max_slowdown_tenths, .. }) => {
@@ -151,7 +151,7 @@ impl PastGate {
             (Loosening::InitialDelay(new), _) => new > metric.schedule.initial_delay_seconds,
             _ => false,
         };
-        if !self.metrics().iter().any(is_stricter) {
+        if !self.metrics.iter().any(is_stricter) {
             return None;
         }
         let mut analysis = self.analysis.clone().unwrap_or(Analysis { adds_default_gate: true, ..Analysis::default() });
@@ -170,7 +170,7 @@ impl PastGate {
                 }
             }
         }
-        Some(Self { analysis: Some(analysis), ..self.clone() })
+        Some(Self::build(Some(analysis), self.stage.clone(), self.pause_seconds, Arc::clone(&self.settings)))
     }
 
     /// Describes a release of a workload on these clusters. Returns `None` if no rollout can have that workload.
@@ -187,19 +187,13 @@ impl PastGate {
         let mut rollout = validate(&serde_json::from_value::<ClusterScopeRollout>(object).ok()?).ok()?;
         Arc::make_mut(&mut rollout.pipeline).analysis.clone_from(&self.analysis);
         let mut release = Release::new(&rollout, Arc::clone(&self.settings), clusters)?;
-        let metrics = self.metrics().into_iter().map(Arc::new).collect();
-        release.run.gating.gate = Some(Gate { metrics, alerts: Vec::new(), ..self.build_whole()? });
+        let metrics = self.metrics.clone();
+        release.run.gating.gate = Some(Gate { metrics, alerts: Vec::new(), ..self.whole.clone()? });
         Some(release)
     }
 
-    fn build_whole(&self) -> Option<Gate> {
-        Gate::of_stage(self.analysis.as_ref(), self.pause_seconds > 0, &self.settings.current_defaults())
-    }
-
-    /// Returns the metrics that can be replayed, as the one source measures them.
-    fn metrics(&self) -> Vec<Metric> {
-        let all = self.build_whole().into_iter().flat_map(|gate| gate.metrics).map(Arc::unwrap_or_clone);
-        all.filter(|metric| find_omission(metric).is_none()).map(move_to_source).collect()
+    fn all_metrics(&self) -> impl Iterator<Item = &Arc<Metric>> {
+        self.whole.iter().flat_map(|gate| &gate.metrics)
     }
 }
 

@@ -11,9 +11,7 @@ use rollout_core::Timestamp;
 use serde_json::json;
 
 use super::summary::{has_several_namespaces, seconds_until, summarize};
-use super::tables::{
-    WORKLOAD_HEADER, format_revert, format_time, list_advice, list_clusters, list_workload_rows, name_verdict,
-};
+use super::tables::{WORKLOAD_HEADER, format_revert, format_time, list_advice, list_workload_rows, name_verdict};
 use crate::stdio;
 
 macro_rules! dashboard_file {
@@ -115,7 +113,7 @@ fn render_release(release: &ReplayedRelease, shows_namespace: bool) -> String {
     let revert = format_revert(release).map(|after| format!(" <b>You reverted it {after}</b>")).unwrap_or_default();
     let facts = [
         ("Time to the verdict", Seconds(seconds_until(release, release.decided_at)).to_string()),
-        ("Clusters", list_clusters(release).join(", ")),
+        ("Clusters", release.clusters.join(", ")),
         ("Images", release.images.join(", ")),
     ];
     let facts = facts.iter().filter(|(_, value)| !value.is_empty());

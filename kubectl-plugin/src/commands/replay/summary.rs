@@ -1,6 +1,6 @@
 //! The sentences that compare the gate's verdicts with what the team did.
 
-use replay::{ReplayedRelease, Report, Verdict, WorkloadSummary};
+use replay::{ReplayedRelease, Report, Verdict, WorkloadSummary, count_releases};
 use rollout_core::Timestamp;
 
 use crate::output::format_names;
@@ -64,10 +64,6 @@ fn compare_verdicts(releases: &[ReplayedRelease]) -> String {
 
 fn count_verdicts(releases: &[&ReplayedRelease], verdict: Verdict) -> usize {
     releases.iter().filter(|release| release.verdict == verdict).count()
-}
-
-fn count_releases(count: usize) -> String {
-    if count == 1 { "1 release".to_owned() } else { format!("{count} releases") }
 }
 
 /// Refers to `count` of the `total` reverted releases.

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 use crds::Seconds;
 use replay::{ReplayedRelease, Report, Verdict, WorkloadSummary};
-use rollout_core::Timestamp;
+use rollout_core::{Timestamp, format_rate};
 use serde_json::json;
 
 use super::summary::{has_several_namespaces, name_workload, seconds_until, summarize};
@@ -31,7 +31,7 @@ pub(super) fn format_report(report: &Report, lists_releases: bool) -> Result<Str
     if lists_releases {
         let shows_namespace = has_several_namespaces(report);
         let rows = report.releases.iter().map(|release| format_release(release, shows_namespace)).collect();
-        sections.push(format_table(RELEASE_HEADER, rows, &["NAMESPACE", "CLUSTERS"]));
+        sections.push(format_table(RELEASE_HEADER, rows, &["NAMESPACE"]));
     }
     sections.extend(summarize(report).iter().map(|paragraph| wrap("", paragraph)));
     for (title, yaml) in list_advice(report)? {
@@ -79,28 +79,17 @@ pub(super) fn list_workload_rows(report: &Report) -> Vec<[String; 10]> {
     report.workloads.iter().filter(|workload| workload.releases > 0).map(format_row).collect()
 }
 
-/// Rounds down, so that a rate just below a minimum is not shown as equal to it.
-fn format_rate(rate: f64) -> String {
-    format!("{:.2}%", (rate * 1e4 + 1e-6).floor() / 100.0)
-}
-
 fn format_release(release: &ReplayedRelease, shows_namespace: bool) -> [String; 8] {
-    let clusters = list_clusters(release);
     [
         if shows_namespace { release.namespace.clone() } else { String::new() },
         format_time(release.started_at),
         release.version.clone(),
-        if clusters.is_empty() { String::new() } else { format_names(&clusters) },
+        format_names(&release.clusters),
         name_verdict(release.verdict).to_owned(),
         Seconds(seconds_until(release, release.decided_at)).to_string(),
         format_revert(release).unwrap_or_else(|| "-".to_owned()),
         release.evidence.clone(),
     ]
-}
-
-/// Returns the names of a release's clusters. Series without a cluster label have none.
-pub(super) fn list_clusters(release: &ReplayedRelease) -> Vec<String> {
-    release.clusters.iter().filter(|name| !name.is_empty()).cloned().collect()
 }
 
 pub(super) fn format_time(time: Timestamp) -> String {

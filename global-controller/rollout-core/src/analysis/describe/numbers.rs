@@ -10,7 +10,7 @@ pub(super) fn format_failures(requests: Requests) -> String {
 
 /// Formats a fraction as a percentage with two decimals. Truncates instead of rounding, so that a value just below the
 /// minimum is not shown as the minimum.
-pub(super) fn format_rate(rate: f64) -> String {
+pub fn format_rate(rate: f64) -> String {
     format_percent(rate, 2)
 }
 
