@@ -22,6 +22,9 @@ const SEVERE_SLOWDOWN: f64 = 3.0;
 const WARM_UP_SHARE: f64 = 0.8;
 /// How long a slow workload must stay just within its limit to have recovered. Otherwise one lucky window would pass it.
 const RECOVERY_PERIOD: TimeDelta = TimeDelta::from_secs(90);
+/// How much later than scheduled a measurement may be taken. If the first slow one is a moment late and the eleventh is not, ten
+/// intervals of 30s are just under five minutes, and the rollback would wait for another interval.
+const MEASUREMENT_LAG: TimeDelta = TimeDelta::from_secs(5);
 
 /// What the preflight found out about one metric and workload in one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -186,12 +189,17 @@ impl DurationMeasurement {
             control >= self.max_slowdown.sqrt() && self.duration <= self.baseline * control * self.max_slowdown
         })
     }
+
+    /// Returns for how much longer a slowdown is tolerated that was first measured at a time, or `None` if it no longer is.
+    fn remaining_patience(&self, since: Timestamp) -> Option<TimeDelta> {
+        Some(since + self.patience - self.at).filter(|remaining| *remaining >= MEASUREMENT_LAG)
+    }
 }
 
 impl Slowness {
     /// Returns the state after a measurement, or `None` if the workload is not slow or has recovered.
     pub fn after(before: Option<Self>, measured: &DurationMeasurement) -> Option<Self> {
-        let DurationMeasurement { at, duration, baseline, max_slowdown, patience, .. } = *measured;
+        let DurationMeasurement { at, duration, baseline, max_slowdown, .. } = *measured;
         if !measured.is_slow() {
             let is_near_limit = duration > DurationMeasurement::limit(baseline, max_slowdown.sqrt());
             return before.filter(|before| is_near_limit && at < before.slow_at + RECOVERY_PERIOD);
@@ -212,18 +220,18 @@ impl Slowness {
             next.severe.filter(|(_, last)| at < *last + RECOVERY_PERIOD)
         };
         next.slow_at = at;
-        next.is_persistent = at >= next.since + patience;
+        next.is_persistent = measured.remaining_patience(next.since).is_none();
         Some(next)
     }
 
     /// Returns whether the slowdown has been severe, without a clear improvement, for longer than the measurement's patience.
     pub fn stays_severe(&self, measured: &DurationMeasurement) -> bool {
-        self.is_persistent && self.severe.is_some_and(|(first, _)| measured.at >= first + measured.patience)
+        self.is_persistent && self.severe.is_some_and(|(first, _)| measured.remaining_patience(first).is_none())
     }
 
-    /// Returns the time at which the slowdown is persistent, and the clusters without the revision have not shared it for as long.
-    pub fn tolerated_until(&self, patience: TimeDelta) -> Timestamp {
-        self.since.max(self.shared_at) + patience
+    /// Returns the time left until the slowdown is persistent, and the clusters without the revision have not shared it for as long.
+    pub fn tolerated_for(&self, measured: &DurationMeasurement) -> Option<TimeDelta> {
+        measured.remaining_patience(self.since.max(self.shared_at))
     }
 }
 
@@ -231,4 +239,34 @@ impl Slowness {
 pub(crate) fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slow_at(millis: i64) -> DurationMeasurement {
+        DurationMeasurement {
+            at: Timestamp::from_millis(millis),
+            duration: 0.2,
+            baseline: 0.02,
+            max_slowdown: 1.5,
+            control_slowdown: None,
+            has_passed: false,
+            was_fast: false,
+            patience: TimeDelta::from_mins(5),
+        }
+    }
+
+    #[test]
+    fn rule_82_late_first_measurement_does_not_extend_a_warm_up_by_an_interval() {
+        let first = Slowness::after(None, &slow_at(30_200));
+        for (millis, has_ended) in [(300_000, false), (330_000, true)] {
+            let measured = slow_at(millis);
+            let slowness = Slowness::after(first, &measured).unwrap();
+            assert_eq!(slowness.is_persistent, has_ended, "{millis}");
+            assert_eq!(slowness.stays_severe(&measured), has_ended, "{millis}");
+            assert_eq!(slowness.tolerated_for(&measured).is_none(), has_ended, "{millis}");
+        }
+    }
 }

@@ -168,8 +168,7 @@ pub(crate) fn excuse_slowness(
     if slowness.is_late && !has_comparison {
         return Some(Excuse::BeganAfterPass);
     }
-    let remaining = slowness.tolerated_until(measured.patience) - measured.at;
-    if remaining > TimeDelta::ZERO {
+    if let Some(remaining) = slowness.tolerated_for(measured) {
         return Some(if was_fast { Excuse::Spike(remaining) } else { Excuse::WarmUp(remaining) });
     }
     if 2 * context.slow_members < context.timed_members {
