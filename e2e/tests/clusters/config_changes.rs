@@ -31,6 +31,7 @@ const WITH_APPROVAL: &str =
 const WITH_DEADLINE: &str = "{progressDeadlineSeconds: 15, minReadySeconds: 0, canary: {steps: [{setWeight: 50}]}}";
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_84_only_a_changed_config_map_restarts_pods() {
     shared::TWO.run(async |playground| {
         let cases = vec![

@@ -24,6 +24,7 @@ const SHOWS_FREEZE: &str = "document.body.innerText.includes('Frozen by ines: <b
 const MEMBERS: [&str; 3] = ["prod-ap-south", "prod-eu-west", "prod-us-east"];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn dashboard_updates_live_and_shows_killed_agent_as_unreachable() {
     let dir = TestDir::new("dashboard").unwrap();
     let playground = start_fleet(Options::new(dir.path(), 3, 1).named(&MEMBERS)).await;

@@ -164,6 +164,7 @@ fn own_metric_adds_to_the_default_gate() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn stage_without_a_soak_is_measured() {
     IN_CI.run(async |playground| {
         let app = App::start(playground, "no-soak").await;

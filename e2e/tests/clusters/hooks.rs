@@ -233,6 +233,7 @@ fn rule_64_post_hooks_wait_for_objects() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn helm_release_is_adopted_upgraded_and_rolled_back() {
     shared::ONE.run(async |playground| {
         tokio::join!(

@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::common::inventories::{InventoryCluster, PROVIDER, REGION, check_add_update_remove, kubeconfig};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn kubefed_karmada_cluster_profile_and_argo_cd_inventories_sync_with_documented_crds() {
     let crd_manifests = [
         schemaless_crd(("core.kubefed.io", "v1beta1"), ("KubeFedCluster", "kubefedclusters"), "Namespaced"),

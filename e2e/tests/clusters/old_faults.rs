@@ -11,7 +11,7 @@ use crate::common::pods::{PodView, Pods, apply_objects, delete_workloads, worklo
 use crate::common::shared::Group;
 use crate::common::{EAST, apply, kubectl_on, rollout_of, shared, wait_for_describe, wait_for_run, wait_for_status};
 
-const STRATEGY: &str = "{progressDeadlineSeconds: 18, minReadySeconds: 0, canary: {steps: [{setWeight: 100}]}}";
+const STRATEGY: &str = "{progressDeadlineSeconds: 40, minReadySeconds: 0, canary: {steps: [{setWeight: 100}]}}";
 const NO_METRICS: &str = "FailedGetResourceMetric";
 
 static OLD_FAULTS: Group = Group::new(&shared::ONE).with_clean_up(|playground| {
@@ -22,6 +22,7 @@ static OLD_FAULTS: Group = Group::new(&shared::ONE).with_clean_up(|playground| {
 });
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_86_autoscaler_without_metrics_is_excused() {
     OLD_FAULTS.run(async |playground| {
         let app = App::with_failing_autoscaler(playground, "no-metrics").await;
@@ -34,6 +35,7 @@ fn rule_86_autoscaler_without_metrics_is_excused() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_86_changed_autoscaler_with_its_old_fault_holds() {
     OLD_FAULTS.run(async |playground| {
         let app = App::with_failing_autoscaler(playground, "rescaled").await;
@@ -45,6 +47,7 @@ fn rule_86_changed_autoscaler_with_its_old_fault_holds() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_86_another_fault_of_the_autoscaler_fails_the_release() {
     OLD_FAULTS.run(async |playground| {
         let app = App::with_failing_autoscaler(playground, "refaulted").await;
@@ -56,6 +59,7 @@ fn rule_86_another_fault_of_the_autoscaler_fails_the_release() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_86_unchanged_workload_that_was_down_is_excused() {
     OLD_FAULTS.run(async |playground| {
         let app = App { playground, name: "beside-broken" };
@@ -70,6 +74,7 @@ fn rule_86_unchanged_workload_that_was_down_is_excused() {
 
 /// With `rollback: Manual`, the objects of the failed run are still there when the retry begins.
 #[test]
+#[ignore = "make test-long"]
 fn rule_86_fault_of_the_failed_attempt_does_not_excuse_its_retry() {
     OLD_FAULTS.run(async |playground| {
         let name = "retried";

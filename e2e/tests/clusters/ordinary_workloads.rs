@@ -32,6 +32,7 @@ static SLOW_UPDATES: Group =
     Group::new(&shared::ONE).with_clean_up(|playground| Box::pin(delete_workloads(playground)));
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_85_slow_update_succeeds() {
     SLOW_UPDATES.run(async |playground| {
         let app = App::deployment(playground, "slow-update", SLOW_REPLICAS, slow_spec()).await;
@@ -41,6 +42,7 @@ fn rule_85_slow_update_succeeds() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_85_slow_rollback_completes() {
     SLOW_UPDATES.run(async |playground| {
         // The update is fast, to save time.
@@ -57,6 +59,7 @@ fn rule_85_slow_rollback_completes() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_85_recreated_pods_are_no_progress() {
     SLOW_UPDATES.run(async |playground| {
         let app = App::deployment(playground, "stuck-update", 2, slow_spec()).await;

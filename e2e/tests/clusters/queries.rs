@@ -49,6 +49,7 @@ fn rule_27_failing_series_outweighs_idle_one() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_27_idle_series_does_not_block() {
     QUERIES.run(async |playground| {
         let manifest = manifest("idle-good", "v2", "", (&with_idle_route(), "max < 0.5"));

@@ -13,6 +13,7 @@ use e2e::harness::{CHECKOUT, TestDir};
 use e2e::playground::Playground;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn rule_42_lost_store_is_rebuilt_from_hub_and_members() {
     let dir = TestDir::new("recovery").unwrap();
     let playground = fleet(dir.path()).await;

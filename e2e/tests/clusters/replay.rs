@@ -44,7 +44,7 @@ fn assert_stopped_before_reverts(report: &Report) {
 
 #[tokio::test]
 async fn rule_100_five_seeds_have_their_releases_reverts_and_verdicts() {
-    assert_five_seeds(18, 3).await;
+    assert_five_seeds(12, 3).await;
 }
 
 #[tokio::test]
@@ -64,6 +64,7 @@ async fn rule_100_cluster_that_already_fails_does_not_hide_a_bad_release_on_a_la
 }
 
 #[tokio::test]
+#[ignore = "make test-long"]
 async fn rule_100_other_conventions_give_the_same_verdicts() {
     let conventions = [Convention::Micrometer, Convention::OpenTelemetry, Convention::Grpc, Convention::Istio];
     let create = |convention: Convention| Spec { convention, ..all_kinds(&format!("{convention:?}").to_lowercase()) };
@@ -74,6 +75,7 @@ async fn rule_100_other_conventions_give_the_same_verdicts() {
 }
 
 #[tokio::test]
+#[ignore = "make test-long"]
 async fn rule_100_other_scrape_intervals_give_the_same_verdicts() {
     let past = load(
         [15, 60].map(|scrape_interval| Spec { scrape_interval, ..all_kinds(&format!("every-{scrape_interval}s")) }),

@@ -147,6 +147,7 @@ async fn wait_for_refusal(playground: &Playground) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn store_of_a_newer_format_is_reported_and_left_unchanged() {
     let dir = TestDir::new("newer-format").unwrap();
     let playground = start_fleet(options(&dir, 3)).await;

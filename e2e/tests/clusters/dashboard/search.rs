@@ -14,6 +14,7 @@ use crate::common::{accounts, apply, rollout_of, start_fleet, wait_for_phase, wa
 const FAKES: usize = 200;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "make test-long"]
 async fn image_search_leads_to_each_of_200_clusters_and_a_login_leaves_nothing_behind() {
     let dir = TestDir::new("dashboard-search").unwrap();
     let playground = start_fleet(Options { fakes: FAKES, login: true, ..Options::new(dir.path(), 0, 1) }).await;

@@ -10,6 +10,7 @@ use crate::common::pods::workload;
 use crate::common::{EAST, assert_contains_all, rollout_of, shared, wait_for_phase, wait_for_reason};
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_89_limit_that_cannot_be_kept_holds_before_any_change() {
     shared::ONE.run(async |playground| {
         tokio::join!(

@@ -14,6 +14,7 @@ use crate::common::{
 };
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_22_undo_by_hand_holds_the_run_until_resume() {
     shared::TWO.run(async |playground| {
         let (deployment, overwritten, stateful_set, bundle) = tokio::join!(
@@ -54,6 +55,7 @@ fn rule_22_undo_by_hand_holds_the_run_until_resume() {
 }
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_22_undo_of_a_revision_that_only_removes_a_field_is_noticed() {
     shared::TWO.run(async |playground| {
         let mut case = Case::new(playground, EAST, "undo-removal");
