@@ -94,6 +94,14 @@ mod tests {
     }
 
     #[test]
+    fn syntax_error_names_what_a_copy_from_a_page_has_left() {
+        let error = |text| documents(text).unwrap_err().to_string();
+        assert!(error("```yaml\na: 1\n```").ends_with("remove the Markdown code fence on line 1"));
+        assert!(error("a:\u{a0} 1\nb: 2").ends_with("replace the non-breaking space on line 1 with a space"));
+        assert!(!error("a: \u{a0}\nb: 2\nc: d: e").contains("non-breaking"));
+    }
+
+    #[test]
     fn objects_without_a_separator_are_refused() {
         let error = documents("kind: Deployment\nmetadata: {name: a}\nkind: Service\nmetadata: {name: a}").unwrap_err();
         assert_eq!(error.to_string(), "line 4: kind and metadata appear twice; separate objects with a --- line");

@@ -84,12 +84,25 @@ impl<'a> Documents<'a> {
             }
             Some(Err(error)) => {
                 self.line = self.line_offset + error.marker().line();
-                Err(match error.kind() {
-                    ErrorKind::UnexpectedCharacter { .. } => Error::invalid("invalid YAML: unexpected character"),
-                    kind => Error::Invalid(format!("invalid YAML: {kind}")),
-                })
+                let cause = match error.kind() {
+                    ErrorKind::UnexpectedCharacter { .. } => "unexpected character".to_owned(),
+                    kind => kind.to_string(),
+                };
+                Err(Error::Invalid(format!("invalid YAML: {cause}{}", self.advise_on_pasted_text())))
             }
         }
+    }
+
+    /// Names what a copy from a page has left on the current line or the one before. No error quotes a line, which may be secret.
+    fn advise_on_pasted_text(&self) -> String {
+        let lines = self.part.lines().zip(self.line_offset + 1..=self.line);
+        let advice = lines.filter(|(_, number)| number + 1 >= self.line).find_map(|(line, number)| {
+            if line.starts_with("```") {
+                return Some(format!("; remove the Markdown code fence on line {number}"));
+            }
+            line.contains('\u{a0}').then(|| format!("; replace the non-breaking space on line {number} with a space"))
+        });
+        advice.unwrap_or_default()
     }
 
     /// Returns the first event of a collection's next child, or `None` at its end.
