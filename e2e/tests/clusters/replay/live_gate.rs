@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use crate::common::controllers;
+use crate::common::docs::Shell;
 use crate::harmful_releases::service::{MEMBERS, Service};
 use crate::harmful_releases::{HANG, RELEASES};
 
@@ -45,7 +46,7 @@ fn rule_100_replay_rolls_back_a_hanging_release_with_the_live_gate() {
     });
 }
 
-/// Releases a version with this `traffic`, and replays it directly and through the hub.
+/// Releases a version with this `traffic`, and replays it directly, through a port-forward and as a team.
 async fn assert_agreement(playground: &Playground, name: &'static str, traffic: Rule, verdict: Verdict) {
     let service = Service::create_with_history(playground, name).await;
     service.set_traffic(ALL_MEMBERS, Some("v2"), traffic);
@@ -54,15 +55,35 @@ async fn assert_agreement(playground: &Playground, name: &'static str, traffic: 
     service.wait_for_series(&format!("timestamp(up) > {}", decided_at + INTERVAL), 1).await;
 
     let controller = controllers::dashboard_url(playground);
-    for source in [["--prometheus", playground.prometheus().unwrap().url()], ["--controller", controller.as_str()]] {
-        let arguments = [&["replay", name, "-n", "shop", "--since", "1h", "-o", "json"][..], &source[..]].concat();
-        let report = Report::parse(&playground.plugin().run(&arguments).await.unwrap()).unwrap();
-        let [replayed] = &report.releases[..] else { panic!("{source:?}: expected one release: {report:#?}") };
-        assert_eq!(replayed.verdict, verdict, "{source:?}: {replayed:#?}");
-        assert_eq!(replayed.reverted_at.is_some(), verdict == Verdict::RollBack, "{source:?}: {replayed:#?}");
+    let token = create_team_token(playground, name).await;
+    let shell = Shell::new(playground.dir(), &[playground.dir()]);
+    for (source, token, flag) in [
+        ("directly", "", format!("--prometheus {}", playground.prometheus().unwrap().url())),
+        ("by port-forward", "", format!("--controller {controller}")),
+        ("as a team", token.as_str(), format!("--controller {controller}")),
+    ] {
+        let command = format!("kubectl clusterrollout replay {name} -n shop --since 1h -o json {flag} >{name}.json");
+        shell.with_env("CLUSTERROLLOUT_TOKEN", token).run(&command).await;
+        let output = std::fs::read(playground.dir().join(format!("{name}.json"))).unwrap();
+        let report: Report = serde_json::from_slice(&output).unwrap();
+        let [replayed] = &report.releases[..] else { panic!("{source}: expected one release: {report:#?}") };
+        assert_eq!(replayed.verdict, verdict, "{source}: {replayed:#?}");
+        assert_eq!(replayed.reverted_at.is_some(), verdict == Verdict::RollBack, "{source}: {replayed:#?}");
         let delay = replayed.decided_at.0.as_second() - decided_at;
-        assert!(delay.abs() <= INTERVAL, "{source:?}: decided {delay}s after the live gate: {replayed:#?}");
+        assert!(delay.abs() <= INTERVAL, "{source}: decided {delay}s after the live gate: {replayed:#?}");
     }
+}
+
+/// Returns the token of an account that has only the roles of `examples/rbac.yaml`.
+async fn create_team_token(playground: &Playground, account: &str) -> String {
+    let subject = format!("{{kind: ServiceAccount, namespace: default, name: {account}}}");
+    let roles = include_str!("../../../../examples/rbac.yaml")
+        .replace("{apiGroup: rbac.authorization.k8s.io, kind: Group, name: shop-developers}", &subject)
+        .replace("shop-", &format!("{account}-"));
+    let hub = playground.kubectl();
+    hub.apply_server_side(&roles).await.unwrap();
+    hub.ok(&["-n", "default", "create", "serviceaccount", account]).await.unwrap();
+    hub.ok(&["-n", "default", "create", "token", account]).await.unwrap()
 }
 
 /// Releases `v2` with the pause that a replay assumes, and returns the time at which the live gate reached the `verdict`.
