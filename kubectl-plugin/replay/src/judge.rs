@@ -34,7 +34,7 @@ pub(crate) struct Outcome {
     pub decision: Decision,
     /// The success rates before its updates.
     pub usual_rates: Vec<f64>,
-    /// Whether it holds because a cluster already fails.
+    /// Whether a cluster is postponed because it already fails, whatever the verdict on the others.
     pub has_failing_baseline: bool,
     /// Whether it holds because the workload has no request metrics.
     pub lacks_metrics: bool,
@@ -106,6 +106,7 @@ impl Judge<'_> {
             }
         }
         let (not_judged, obstacle) = (findings.not_judged.take(), findings.obstacle.take());
+        let has_failing_baseline = matches!(obstacle, Some((_, Obstacle::BaselineFailing(_))));
         let stop = last.take_if(|last| last.verdict != Verdict::Pass);
         let (hold, obstacle) =
             obstacle.filter(|_| stop.as_ref().is_none_or(|stop| stop.verdict != Verdict::RollBack)).unzip();
@@ -120,7 +121,7 @@ impl Judge<'_> {
         Ok(Outcome {
             decision,
             usual_rates: findings.usual_rates,
-            has_failing_baseline: matches!(obstacle, Some(Obstacle::BaselineFailing(_))),
+            has_failing_baseline,
             lacks_metrics: matches!(obstacle, Some(Obstacle::NoRequestMetrics(_))),
             failed_requests,
             rounds: findings.rounds,
