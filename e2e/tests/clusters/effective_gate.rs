@@ -24,7 +24,7 @@ const REPLICAS: usize = 2;
 const ONE_PAUSE: &str = "{canary: {steps: [{setWeight: 50, pause: 15s}]}}";
 const NO_PAUSE: &str = "{canary: {steps: [{setWeight: 10}, {setWeight: 50}]}}";
 
-static IN_CI: Group =
+static SHORT: Group =
     Group::new(&shared::TWO_WITH_PROMETHEUS).with_clean_up(|playground| Box::pin(delete_workloads(playground)));
 
 static FLEET: SharedFleet = SharedFleet::new("effective-gate", |dir| {
@@ -150,7 +150,7 @@ impl<'a> App<'a> {
 
 #[test]
 fn own_metric_adds_to_the_default_gate() {
-    IN_CI.run(async |playground| {
+    SHORT.run(async |playground| {
         let app = App::start(playground, "own-metric").await;
         let rate = |series: &str| {
             let selector = r#"{cluster="{{cluster}}",namespace="{{namespace}}",pod=~"{{pods}}"}[{{window}}]"#;
@@ -166,7 +166,7 @@ fn own_metric_adds_to_the_default_gate() {
 #[test]
 #[ignore = "make test-long"]
 fn stage_without_a_soak_is_measured() {
-    IN_CI.run(async |playground| {
+    SHORT.run(async |playground| {
         let app = App::start(playground, "no-soak").await;
         let errors = Rule { error_permille: Some(500.0), ..Rule::NONE };
         playground.set_traffic_rule("member-2/no-soak:v2", errors).unwrap();

@@ -98,7 +98,7 @@ mod tests {
         let error = |text| documents(text).unwrap_err().to_string();
         assert!(error("```yaml\na: 1\n```").ends_with("remove the Markdown code fence on line 1"));
         assert!(error("a:\u{a0} 1\nb: 2").ends_with("replace the non-breaking space on line 1 with a space"));
-        assert!(!error("a: \u{a0}\nb: 2\nc: d: e").contains("non-breaking"));
+        assert!(!error("a: b\u{a0}c\nd: e: f").contains("non-breaking"));
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub(crate) struct AppliedObjects {
 impl AppliedObjects {
     /// Adds an object of this project's API group.
     pub fn add(&mut self, object: &ObjectRef, value: Value) -> Result<()> {
-        ensure!(value["metadata"].is_object(), "a {} has no metadata.name", object.kind);
+        ensure!(value["metadata"].is_object(), "a {} has no metadata; add metadata.name", object.kind);
         let parse_error = || format!("failed to parse {object}");
         match object.kind.as_str() {
             "ClusterScopeRollout" => self.rollouts.push(serde_json::from_value(value).with_context(parse_error)?),

@@ -100,7 +100,9 @@ impl<'a> Documents<'a> {
             if line.starts_with("```") {
                 return Some(format!("; remove the Markdown code fence on line {number}"));
             }
-            line.contains('\u{a0}').then(|| format!("; replace the non-breaking space on line {number} with a space"))
+            let in_place_of_space =
+                line.trim_start_matches([' ', '-']).starts_with('\u{a0}') || line.contains(":\u{a0}");
+            in_place_of_space.then(|| format!("; replace the non-breaking space on line {number} with a space"))
         });
         advice.unwrap_or_default()
     }
