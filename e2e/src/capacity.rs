@@ -39,13 +39,22 @@ struct Capacity {
 /// Admission order, which is identical in every run.
 ///
 /// Fleets shared by several tests go first: they run longest, and starting one last would leave the other cores idle.
-/// Among them the largest goes first, because later it would have to wait for all other tests to release their
-/// clusters. Long tests follow, and then all other tests in name order.
+/// Among them the early ones go first, and then the largest, because later it would have to wait for other tests to
+/// release their clusters. Long tests follow, and then all other tests in name order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
-    Shared { clusters: Reverse<usize>, fleet: &'static str },
+    Shared { start: Start, clusters: Reverse<usize>, fleet: &'static str },
     Long { test: String },
     Own { test: String },
+}
+
+/// When a shared fleet starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Start {
+    /// Before the others, because it needs the whole machine, or because its tests take as long as all others.
+    Early,
+    /// In the order of its size.
+    BySize,
 }
 
 /// An entry in the admission queue, removed on drop.
@@ -111,10 +120,10 @@ async fn reserve_timed(clusters: usize, priority: Priority) -> Reservation {
 }
 
 /// Like [`reserve`], for clusters shared by several tests. Each of those tests has its own [`Stopwatch`].
-pub async fn reserve_shared(clusters: usize, fleet: &'static str) -> Reservation {
+pub async fn reserve_shared(clusters: usize, fleet: &'static str, start: Start) -> Reservation {
     Reservation {
         _stopwatch: None,
-        _permits: acquire_permits(clusters, Priority::Shared { clusters: Reverse(clusters), fleet }).await,
+        _permits: acquire_permits(clusters, Priority::Shared { start, clusters: Reverse(clusters), fleet }).await,
     }
 }
 
@@ -169,16 +178,17 @@ mod tests {
 
     #[tokio::test]
     async fn admits_shared_fleets_then_long_tests_then_by_name() {
-        let shared = |clusters, fleet| Priority::Shared { clusters: Reverse(clusters), fleet };
+        let shared = |clusters, fleet| Priority::Shared { start: Start::BySize, clusters: Reverse(clusters), fleet };
+        let early = || Priority::Shared { start: Start::Early, clusters: Reverse(2), fleet: "busy" };
         let own = |test: &str| Priority::Own { test: test.to_owned() };
         let long = || Priority::Long { test: "z".to_owned() };
-        let requests = [own("b"), shared(3, "small"), own("a"), long(), shared(11, "ten")];
+        let requests = [own("b"), shared(3, "small"), own("a"), long(), shared(11, "ten"), early()];
         let served = parking_lot::Mutex::new(Vec::new());
         let request = async |priority: Priority| {
             let _all = acquire_permits(usize::MAX, priority.clone()).await;
             served.lock().push(priority);
         };
         futures::future::join_all(requests.map(request)).await;
-        assert_eq!(*served.lock(), [shared(11, "ten"), shared(3, "small"), long(), own("a"), own("b")]);
+        assert_eq!(*served.lock(), [early(), shared(11, "ten"), shared(3, "small"), long(), own("a"), own("b")]);
     }
 }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Condvar, Mutex, MutexGuard};
 
-use e2e::capacity::{self, Stopwatch};
+use e2e::capacity::{self, Start, Stopwatch};
 use e2e::harness::TestDir;
 use e2e::playground::{Options, Playground};
 use e2e::progress::Progress;
@@ -34,7 +34,8 @@ pub static TWO: SharedFleet = SharedFleet::new("two", |dir| {
     ]);
     let options = Options::new(dir, 2, 1).named(&[EAST, WEST]).with_external_alertmanager(fake_alertmanager::url());
     Options { nodes: 3, ..options.with_manifests("shop", rules) }
-});
+})
+.early();
 /// One member, where rollouts may apply the kinds of a typical chart in any namespace.
 pub static ONE: SharedFleet = SharedFleet::new("one", |dir| {
     let cluster_manifests = json!([
@@ -52,7 +53,7 @@ pub static ONE: SharedFleet = SharedFleet::new("one", |dir| {
 /// Three members whose agents may only set images.
 pub static THREE: SharedFleet = SharedFleet::new("three", |dir| Options::new(dir, 3, 1).named(&[EAST, WEST, MARS]));
 /// Ten numbered members and three controllers.
-pub static TEN: SharedFleet = SharedFleet::new("ten", |dir| Options::new(dir, 10, 3));
+pub static TEN: SharedFleet = SharedFleet::new("ten", |dir| Options::new(dir, 10, 3)).early();
 /// Two members and three controllers. The second agent has no webhook.
 pub static REPLICATED: SharedFleet = SharedFleet::new("replicated", |dir| {
     Options {
@@ -87,6 +88,7 @@ pub fn job_rules() -> serde_json::Value {
 pub struct SharedFleet {
     name: &'static str,
     options: fn(PathBuf) -> Options,
+    start: Start,
     queue: Mutex<Queue>,
     changed: Condvar,
 }
@@ -148,7 +150,13 @@ impl Drop for FleetGuard<'_> {
 impl SharedFleet {
     pub const fn new(name: &'static str, options: fn(PathBuf) -> Options) -> Self {
         let queue = Mutex::new(Queue { waiting: BTreeSet::new(), state: FleetState::Down });
-        Self { name, options, queue, changed: Condvar::new() }
+        Self { name, options, start: Start::BySize, queue, changed: Condvar::new() }
+    }
+
+    /// Starts the fleet before the others.
+    const fn early(mut self) -> Self {
+        self.start = Start::Early;
+        self
     }
 
     /// Waits for exclusive access, runs the body of a `#[test]`, and then checks the controllers' invariants and the
@@ -199,7 +207,7 @@ impl SharedFleet {
         let runtime = Runtime::new().unwrap();
         // A reset needs fault injection to delete what earlier tests have rejected.
         let options = Options { faults: true, ..(self.options)(dir.path().join("playground")) };
-        let reservation = runtime.block_on(capacity::reserve_shared(1 + options.members.len(), self.name));
+        let reservation = runtime.block_on(capacity::reserve_shared(1 + options.members.len(), self.name, self.start));
         let fleet = runtime.block_on(Fleet::start(reservation, options, Progress::stderr()));
         let baseline = Baseline::capture(&fleet);
         Box::new(RunningFleet { fleet, runtime, baseline, earlier_tests: Mutex::default(), dir })

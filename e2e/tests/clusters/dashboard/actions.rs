@@ -24,6 +24,7 @@ const FAULTY_NETWORK: &str = "const original = fetch;
     };";
 
 #[test]
+#[ignore = "make test-long"]
 fn rule_44_members_run_what_each_dialog_names() {
     shared::TWO.run(async |playground| {
         let dir = TestDir::new("dashboard-actions").unwrap();
