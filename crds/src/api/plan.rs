@@ -82,6 +82,9 @@ pub struct PlanResponse {
     /// The replica to ask for a complete plan. Set if the preflight needs the agents, which only the leader can query.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
+    /// Why the queries or the alerts of the gate were not checked, if they were not. A warning says so too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preflight_error: Option<String>,
     /// The changes for each group of members, largest group first. Set only if a diff was requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub diffs: Vec<super::diff::PlannedDiff>,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::rejection::JsonRejection;
-use axum::extract::{ConnectInfo, DefaultBodyLimit, State};
+use axum::extract::{ConnectInfo, DefaultBodyLimit, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
@@ -71,6 +71,14 @@ struct Preview {
     deadline_seconds: i64,
 }
 
+/// The query parameters of a plan.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PlanOptions {
+    /// Omits the [`AgentCheck`], for a client that reads only what the plan says about the gate.
+    skip_agents: bool,
+}
+
 /// The path to the spec in a [`PlanRequest`].
 #[derive(Deserialize)]
 struct RawRequest<'a> {
@@ -104,6 +112,7 @@ async fn post_plan(
     ConnectInfo(client_address): ConnectInfo<SocketAddr>,
     user_client: Option<Extension<HubClient>>,
     Extension(visibility): Extension<Visibility>,
+    Query(options): Query<PlanOptions>,
     headers: HeaderMap,
     request: Result<Json<Box<RawValue>>, JsonRejection>,
 ) -> Response {
@@ -116,7 +125,7 @@ async fn post_plan(
     {
         return rejection.into_response();
     }
-    match build_plan(&planner, is_local(client_address, &headers), user_client.as_deref(), request).await {
+    match build_plan(&planner, is_local(client_address, &headers), user_client.as_deref(), request, options).await {
         Ok(response) => Json(response).into_response(),
         Err(rejection) => rejection.into_response(),
     }
@@ -160,6 +169,7 @@ async fn build_plan(
     is_local: bool,
     user_client: Option<&HubClient>,
     json: Box<RawValue>,
+    options: PlanOptions,
 ) -> Result<PlanResponse, ErrorResponse> {
     let caches = Arc::clone(&planner.measurer.caches);
     let json = Arc::<RawValue>::from(json);
@@ -193,6 +203,7 @@ async fn build_plan(
             run_preflight(planner, &preflight, is_local, &scopes, user_client, &mut response.leader),
             read_alerts(planner, &preflight, is_local),
         );
+        response.preflight_error = results.as_ref().err().or(alerts.as_ref().err()).cloned();
         match alerts {
             Ok(readings) => preflight.set_alerts(&readings),
             Err(reason) => response.warnings.push(format!("Alertmanager was not checked: {reason}")),
@@ -203,7 +214,10 @@ async fn build_plan(
         });
         preflight.report(&evidence, &mut response);
     }
-    agent_check.run(planner, &planner.reader(user_client, is_local), &scopes, deadline_seconds, &mut response).await;
+    if !options.skip_agents {
+        let reader = planner.reader(user_client, is_local);
+        agent_check.run(planner, &reader, &scopes, deadline_seconds, &mut response).await;
+    }
     Ok(response)
 }
 

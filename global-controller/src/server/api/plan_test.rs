@@ -8,7 +8,7 @@ use axum::{Extension, Router};
 use crds::{MemberCluster, MemberClusterSpec};
 use serde_json::{Value, json};
 
-use super::{Planner, build_plan, preview_rollout, route};
+use super::{PlanOptions, Planner, build_plan, preview_rollout, route};
 use crate::config::Settings;
 use crate::server::auth::login::hub_client_with_token;
 use crate::testing::environment::{caches, member_names};
@@ -121,10 +121,13 @@ async fn rule_46_preflight_of_a_restricted_source_requires_deploy_in_its_namespa
         let hub = user.map(|user| hub_client_with_token(&config, user).unwrap());
         let body = set(request_with_pause(), "rollout.spec.workload.namespace", namespace);
         // The rest of the plan is returned even if the queries are refused.
-        let plan = build_plan(&planner, is_local, hub.as_ref(), serde_json::from_value(body).unwrap()).await;
+        let plan =
+            build_plan(&planner, is_local, hub.as_ref(), serde_json::from_value(body).unwrap(), PlanOptions::default())
+                .await;
         let plan = json!(plan.unwrap()).to_string();
         assert_eq!(plan.contains("QueryRejected"), refusal.is_none(), "{plan}");
         assert_eq!(plan.contains("the queries were not checked"), refusal.is_some(), "{plan}");
+        assert_eq!(plan.contains("preflightError"), refusal.is_some(), "{plan}");
         assert!(refusal.is_none_or(|reason| plan.contains(reason)), "{plan}");
     }
     replica.close().await;
@@ -169,10 +172,15 @@ async fn rule_63_diff_and_artifact_require_deploy() {
         (&artifact, Some("ada"), true, Some(422)),
     ] {
         let hub = user.map(|user| hub_client_with_token(&config, user).unwrap());
-        let error =
-            build_plan(&Planner::new(&replica), is_local, hub.as_ref(), serde_json::from_value(body.clone()).unwrap())
-                .await
-                .err();
+        let error = build_plan(
+            &Planner::new(&replica),
+            is_local,
+            hub.as_ref(),
+            serde_json::from_value(body.clone()).unwrap(),
+            PlanOptions::default(),
+        )
+        .await
+        .err();
         assert_eq!(error.as_ref().map(|(status, _)| status.as_u16()), expected, "{user:?} {body}: {error:?}");
     }
     replica.close().await;
@@ -224,8 +232,21 @@ async fn agents_are_not_asked_about_another_tenants_workload() {
     for (user, is_refused) in [("ada", false), ("eve", true)] {
         let hub = hub_client_with_token(&config, user).unwrap();
         let body = serde_json::from_value(json!({"rollout": rollout()})).unwrap();
-        let plan = build_plan(&Planner::new(&replica), true, Some(&hub), body).await.unwrap();
+        let plan = build_plan(&Planner::new(&replica), true, Some(&hub), body, PlanOptions::default()).await.unwrap();
         assert_eq!(plan.warnings.concat().contains("deploy verb"), is_refused, "{plan:?}");
+    }
+    replica.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plan_can_skip_the_agents() {
+    let replica = TestReplica::with_records(Vec::new()).await;
+    let client = ConnectInfo("10.0.0.7:5".parse::<SocketAddr>().unwrap());
+    let routes =
+        Router::new().route("/", route(&replica)).layer(Extension(client)).layer(Extension(super::Visibility::All));
+    for (path, needs_agents) in [("/", true), ("/?skipAgents=true", false)] {
+        let plan = TestRequest::post(path, &json!({"rollout": rollout()})).send(&routes).await.json();
+        assert_eq!(plan["warnings"].to_string().contains("could not check the workload"), needs_agents, "{plan}");
     }
     replica.close().await;
 }

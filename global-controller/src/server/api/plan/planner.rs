@@ -15,8 +15,9 @@ use crate::context::Context;
 use crate::delivery::manifests::PayloadCache;
 use crate::server::ErrorResponse;
 
-/// Maximum number of concurrent preflights, which query servers that gates depend on.
-const MAX_PREFLIGHTS: usize = 2;
+/// Maximum number of concurrent preflights, which query servers that gates depend on. All plans are one tenant of a
+/// source, so they get at most half of its requests. A command of the plugin runs two.
+const MAX_PREFLIGHTS: usize = 4;
 /// Maximum number of concurrent plans with an artifact or a diff. Each can hold 40 MiB.
 const MAX_PAYLOAD_READS: usize = 4;
 
