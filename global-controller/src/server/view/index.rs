@@ -226,12 +226,12 @@ impl Index {
         self.caches.catch_panic(uid, || self.caches.snapshot(uid, &self.members))
     }
 
-    fn objects(&self, visibility: &Visibility) -> Vec<Arc<HubRollout>> {
+    pub fn objects(&self, visibility: &Visibility) -> Vec<Arc<HubRollout>> {
         let hub = self.caches.hub.read();
         hub.rollouts().filter(|(name, _)| visibility.includes(name)).map(|(_, object)| Arc::clone(object)).collect()
     }
 
-    pub fn snapshots(&self, visibility: &Visibility) -> Vec<Snapshot> {
+    fn snapshots(&self, visibility: &Visibility) -> Vec<Snapshot> {
         self.objects(visibility).iter().filter_map(|object| self.snapshot(object.metadata.uid.as_ref()?)).collect()
     }
 

@@ -6,6 +6,7 @@ use crds::{Intent, ReportOutcome, Revision};
 use rollout_core::{ClusterContent, MemberName, MemberRecord};
 
 use crate::cache::Snapshot;
+use crate::cache::mirror::Mirror;
 use crate::common::records::revision_info;
 
 /// Returns the members that a rollout's latest run includes or that have an assignment.
@@ -13,9 +14,10 @@ pub(super) fn members_of(snapshot: &Snapshot) -> BTreeSet<&MemberName> {
     snapshot.state.plan.iter().chain(snapshot.inputs.assignments.keys()).collect()
 }
 
-/// Returns true if [`members_of`] includes the member.
-pub(super) fn has_member(snapshot: &Snapshot, member: &str) -> bool {
-    snapshot.inputs.assignments.contains_key(member) || snapshot.state.plan.iter().any(|one| one == member)
+/// Returns true if [`members_of`] would include the member. This needs no snapshot.
+pub(super) fn has_member(mirror: &Mirror, uid: &str, member: &str) -> bool {
+    mirror.assignments_by_rollout(uid).contains_key(member)
+        || mirror.rollout(uid).is_some_and(|stored| stored.state.plan.iter().any(|one| one == member))
 }
 
 /// Returns the version of the revision that the agent reports as applied, or else of the last one that was healthy. Returns

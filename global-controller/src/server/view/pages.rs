@@ -87,8 +87,12 @@ fn list_unknown_images(rows: &[RolloutRow], search: &Search, state: Option<Displ
 }
 
 fn image_search(index: &mut Index, PageRequest { query, visibility, .. }: &PageRequest) -> Page {
-    let rows = rollout_rows(index, &query.search, visibility);
-    let rollouts = rows.iter().map(|row| (row.view.name.clone(), row.images.find(&query.search))).collect();
+    let search = &query.search;
+    let matches = index.objects(visibility).into_iter().filter_map(|object| {
+        let images = if search.may_match_images() { index.images(&object.uid()?) } else { Arc::default() };
+        Some((object.name_any(), images.find(search)))
+    });
+    let rollouts = matches.collect();
     Page {
         body: json!(crds::ImageSearch { rollouts, restricted: *visibility != Visibility::All }),
         members: Vec::new(),
@@ -221,10 +225,9 @@ fn cluster(index: &mut Index, request: &PageRequest, fleet: &Fleet, name: &str) 
     let members = index.members.clone();
     let member = members.get_key_value(name).filter(|_| fleet.includes(name));
     let cluster = index.clusters(member.into_iter(), visibility).pop()?;
-    let snapshots = index.snapshots(visibility);
-    let rollouts = snapshots.iter().filter(|snapshot| has_member(snapshot, name)).filter_map(|snapshot| {
-        let object = index.caches.hub.read().rollout_by_uid(&snapshot.state.header.uid).cloned()?;
-        Some((snapshot, object))
+    let rollouts = index.objects(visibility).into_iter().filter_map(|object| {
+        let uid = object.uid().filter(|uid| has_member(&index.caches.mirror.read(), uid, name))?;
+        Some((index.snapshot(&uid)?, object))
     });
     let rollouts: Vec<_> = rollouts.collect();
     let rows = rollouts.iter().filter_map(|(snapshot, object)| {
