@@ -33,10 +33,13 @@ pub(crate) struct Connection {
     /// Group to impersonate for the operation. Can be repeated to specify multiple groups
     #[arg(long = "as-group", global = true, value_name = "GROUP", requires = "as_user")]
     pub as_groups: Vec<String>,
+    /// Set by `hub::connect`, so that a command runs the credential plugin and opens its connection once.
+    #[arg(skip)]
+    pub client: tokio::sync::OnceCell<rollout_client::HubClient>,
 }
 
 /// Options for connecting to the controller's dashboard API.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct ControllerOptions {
     /// URL of the exposed dashboard, which takes a hub token from `CLUSTERROLLOUT_TOKEN`. If omitted, a port-forward
     /// through the hub is used, which requires the pods/portforward permission

@@ -11,12 +11,18 @@ use crate::arguments::Connection;
 
 /// The next step for a cluster without the hub's CRDs.
 pub(crate) const INSTALL_FIX: &str = "Select the hub with --context, or install the rollout-hub chart.";
+/// Maximum number of concurrent requests of a command, so that a large selection does not flood the API server.
+pub(crate) const CONCURRENCY: usize = 32;
 /// Timeout of the discovery that only improves an error message.
 const HINT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Creates a client for the hub. Sends no request.
+/// Returns the client for the hub. Sends no request.
 pub(crate) async fn connect(connection: &Connection) -> Result<HubClient> {
-    let Connection { kubeconfig, context, as_user, as_groups } = connection;
+    connection.client.get_or_try_init(|| Box::pin(create_client(connection))).await.cloned()
+}
+
+async fn create_client(connection: &Connection) -> Result<HubClient> {
+    let Connection { kubeconfig, context, as_user, as_groups, client: _ } = connection;
     let mut config = kubeconfig::load(kubeconfig.as_deref(), context.as_deref())
         .context("invalid kubeconfig (see kubectl config get-contexts)")?;
     if let Some(user) = as_user {

@@ -14,7 +14,7 @@ pub(crate) const KUBECTL_NOT_FOUND: &str = "failed to run kubectl; make sure tha
 
 /// Returns a kubectl command that uses the kubeconfig, context and impersonation of `connection`.
 pub(crate) fn kubectl(connection: &Connection) -> Command {
-    let Connection { kubeconfig, context, as_user, as_groups } = connection;
+    let Connection { kubeconfig, context, as_user, as_groups, client: _ } = connection;
     let mut command = Command::new("kubectl");
     if let Some(path) = kubeconfig {
         command.arg("--kubeconfig").arg(path);
@@ -33,6 +33,7 @@ pub(crate) fn member_connection(hub: &Connection, kubeconfig: Option<&Path>, con
         context: context.map(str::to_owned),
         as_user: None,
         as_groups: Vec::new(),
+        client: tokio::sync::OnceCell::new(),
     }
 }
 

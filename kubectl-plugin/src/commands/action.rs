@@ -9,7 +9,8 @@ use clap_complete::engine::ArgValueCandidates;
 use crds::{ActionKind, ActionOutcome, ClusterScopeRollout, RolloutAction};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
-use rollout_client::action::{ActionRequest, fetch_rollout, format_outcome, outcome, submit_action, wait_for_outcome};
+use rollout_client::action::{ActionRequest, fetch_rollout, format_outcome, outcome, submit_action};
+use rollout_client::outcomes::wait_for_outcome;
 use rollout_client::revision::version_in_status;
 
 use crate::arguments::{Format, MAX_WAIT_SECONDS, parse_rollout_name, rollout_names};
@@ -67,8 +68,8 @@ pub(super) async fn run(
     let rollout = fetch_rollout(hub, name, request).await?;
     let spec = request.to_spec(&rollout, None)?;
     let version = version_in_status(&rollout.status.unwrap_or_default(), &spec.revision).to_owned();
-    let created_action = submit_action(hub, spec, reason).await?;
-    let latest_action = wait_for_outcome(hub, created_action, Duration::from_secs(wait.wait_seconds)).await?;
+    let created_action = submit_action(hub, spec, &hub.username().await?, reason).await?;
+    let latest_action = Box::pin(wait_for_outcome(hub, created_action, Duration::from_secs(wait.wait_seconds))).await?;
     let code = print_outcome(&latest_action, &version, wait.output)?;
     remind_to_revert(&[latest_action]);
     if matches!(request, ActionRequest::Expedite { .. })

@@ -4,18 +4,20 @@ mod arguments;
 mod image;
 mod plan;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, stdin};
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use crds::{ActionOutcome, ClusterScopeRollout, RolloutAction};
 use futures::{StreamExt as _, stream};
 use kube::ResourceExt as _;
-use rollout_client::action::{ActionRequest, format_outcome, outcome, submit_action, wait_for_outcome};
+use rollout_client::action::{ActionRequest, format_outcome, outcome, submit_action};
+use rollout_client::outcomes::wait_for_outcomes;
 use rollout_client::spec::Preconditions;
 use rollout_client::{HubClient, pause};
+use serde_json::value::RawValue;
 
 use self::arguments::Selection;
 pub(crate) use self::arguments::{
@@ -24,13 +26,11 @@ pub(crate) use self::arguments::{
 };
 use super::action::{self, WaitOptions};
 use crate::arguments::{Connection, Format};
+use crate::hub::CONCURRENCY;
 use crate::namespaces::format_namespaces;
 use crate::output::{self, sanitize_line};
 use crate::port_forward::connect_to_controller;
 use plan::{Effect, Operation, Plan};
-
-/// Maximum number of concurrent requests, so that a large selection does not flood the API server.
-const CONCURRENCY: usize = 32;
 
 pub(crate) async fn approve(hub: &HubClient, arguments: &ApproveArguments) -> Result<ExitCode> {
     let ApproveArguments { selection, stage, step, revision, options } = arguments;
@@ -125,8 +125,15 @@ fn print_result(operation: Operation<'_>, message: &str) {
 }
 
 async fn run_many(hub: &HubClient, selection: &Selection, operation: Operation<'_>) -> Result<ExitCode> {
-    let names = select_names(hub, selection).await?;
-    let rollouts = fetch_selected(hub, selection, operation, names).await?;
+    let rollouts = if selection.names.is_empty() {
+        let reads = stream::iter(list_matching(hub, selection).await?).map(async |(name, json)| {
+            let rollout = operation.read_listed(hub, &name, json.get()).await;
+            (name, rollout)
+        });
+        narrow_to_namespaces(selection, reads.buffered(CONCURRENCY).collect().await)?
+    } else {
+        fetch_selected(hub, selection, operation, selection.names.iter().cloned().collect()).await?
+    };
     let rows = plan_each(rollouts, async |rollout| operation.plan(rollout)).await;
     execute(hub, selection, operation, rows).await
 }
@@ -215,15 +222,17 @@ async fn execute(hub: &HubClient, selection: &Selection, operation: Operation<'_
         confirm()?;
     }
 
+    let has_actions = changes.iter().any(|plan| plan.action.is_some());
+    let user = &if has_actions { hub.username().await? } else { String::new() };
     // Every action is created before any outcome is awaited, so that a slow rollout does not delay the others.
-    let writes = stream::iter(&changes).map(|plan| async move { (plan, apply(hub, operation, plan).await) });
+    let writes = stream::iter(&changes).map(|plan| async move { (plan, apply(hub, operation, plan, user).await) });
     let mut created = Vec::new();
     for (plan, result) in writes.buffer_unordered(CONCURRENCY).collect::<Vec<_>>().await {
         created.extend(failures.record(&plan.name, result).flatten().map(|action| (plan, action)));
     }
     let mut code = ExitCode::SUCCESS;
     if let Operation::Action { wait, .. } = operation {
-        let actions = await_outcomes(hub, created, wait, &mut failures).await;
+        let actions = Box::pin(await_outcomes(hub, created, wait, &mut failures)).await;
         if wait.output != Format::Table {
             output::print(&actions, wait.output)?;
         }
@@ -256,11 +265,15 @@ async fn select_names(hub: &HubClient, selection: &Selection) -> Result<BTreeSet
     if !selection.names.is_empty() {
         return Ok(selection.names.iter().cloned().collect());
     }
-    // Only --all has neither names nor a selector.
+    Ok(list_matching(hub, selection).await?.into_keys().collect())
+}
+
+/// Lists the rollouts that match the selector, by name. Only `--all` has neither names nor a selector.
+async fn list_matching(hub: &HubClient, selection: &Selection) -> Result<BTreeMap<String, Box<RawValue>>> {
     let listed = hub.list_rollouts(selection.selector.as_ref().map(ToString::to_string).as_deref()).await?;
     ensure!(!listed.is_empty(), "no rollouts match. To see their labels, run: kubectl clusterrollout get -o yaml");
     let parse = |json: &str| serde_json::from_str::<kube::core::PartialObjectMeta<ClusterScopeRollout>>(json);
-    listed.iter().map(|object| Ok(parse(object.get())?.name_any())).collect()
+    listed.into_iter().map(|object| Ok((parse(object.get())?.name_any(), object))).collect()
 }
 
 fn confirm() -> Result<()> {
@@ -273,7 +286,7 @@ fn confirm() -> Result<()> {
 }
 
 /// Carries out a plan, and returns the action if it needs one.
-async fn apply(hub: &HubClient, operation: Operation<'_>, plan: &Plan) -> Result<Option<RolloutAction>> {
+async fn apply(hub: &HubClient, operation: Operation<'_>, plan: &Plan, user: &str) -> Result<Option<RolloutAction>> {
     // The prompt may have been open for a long time. A rollback is exempt, because it only rejects the listed revision.
     if plan.action.is_some() && !matches!(plan.effect, Effect::RollBackTo(_)) {
         let current = operation.plan(&operation.fetch(hub, &plan.name).await?)?;
@@ -283,7 +296,7 @@ async fn apply(hub: &HubClient, operation: Operation<'_>, plan: &Plan) -> Result
         );
     }
     if let (Some(spec), Operation::Action { reason, .. }) = (&plan.action, operation) {
-        return submit_action(hub, spec.clone(), reason).await.map(Some);
+        return submit_action(hub, spec.clone(), user, reason).await.map(Some);
     }
     print_result(
         operation,
@@ -299,26 +312,30 @@ async fn await_outcomes(
     wait: WaitOptions,
     failures: &mut Failures,
 ) -> Vec<RolloutAction> {
-    let deadline = Instant::now() + Duration::from_secs(wait.wait_seconds);
-    let waits = stream::iter(created).map(|(plan, action)| async move {
-        // With a timeout of zero, an action whose turn comes after the deadline would not be read at all.
-        let timeout = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
-        (plan, wait_for_outcome(hub, action, timeout).await)
-    });
-    let mut results = waits.buffer_unordered(CONCURRENCY);
+    let mut unreported: BTreeMap<_, _> = created.iter().map(|(plan, _)| (plan.name.as_str(), *plan)).collect();
     let mut actions = Vec::new();
-    while let Some((plan, result)) = results.next().await {
-        let Some(action) = failures.record(&plan.name, result) else { continue };
+    let report = |name: String, result: Result<RolloutAction>| {
+        let version = unreported.remove(name.as_str()).map_or("", |plan| &plan.version);
+        let Some(action) = failures.record(&name, result) else { return };
         if outcome(&action).0 == ActionOutcome::Rejected {
-            failures.0.push(plan.name.clone());
+            failures.0.push(name);
         }
         if wait.output == Format::Table {
-            println!("{}", sanitize_line(&format_outcome(&action, &plan.version)));
+            println!("{}", sanitize_line(&format_outcome(&action, version)));
         }
         actions.push(action);
+    };
+    let created = created.into_iter().map(|(_, action)| action).collect();
+    if let Err(error) = wait_for_outcomes(hub, created, Duration::from_secs(wait.wait_seconds), report).await {
+        for name in unreported.keys() {
+            failures.record::<()>(name, Err(anyhow!("the action was created, but its outcome is unknown: {error:#}")));
+        }
     }
     actions
 }
+
+#[cfg(test)]
+mod requests_test;
 
 #[cfg(test)]
 mod tests {

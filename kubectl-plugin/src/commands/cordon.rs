@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use clap_complete::engine::ArgValueCandidates;
 use crds::MemberCluster;
+use futures::{StreamExt as _, stream};
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use rollout_client::gitops::find_revert;
@@ -13,6 +14,7 @@ use rollout_client::{FIELD_MANAGER, HubClient, with_timeout};
 use serde_json::json;
 
 use crate::arguments::{member_names, parse_dns_label};
+use crate::hub::CONCURRENCY;
 
 /// Keep all rollouts from updating a cluster, as during maintenance
 ///
@@ -51,8 +53,10 @@ pub(crate) struct ClusterNames {
 pub(crate) async fn run(hub: &HubClient, names: &[String], cordoned: bool) -> Result<ExitCode> {
     let members = Api::<MemberCluster>::all(hub.client());
     let mut failure = None;
-    for name in names {
-        match set_cordoned(&members, name, cordoned).await {
+    let writes = stream::iter(names).map(async |name| (name, set_cordoned(&members, name, cordoned).await));
+    let mut results = writes.buffered(CONCURRENCY);
+    while let Some((name, result)) = results.next().await {
+        match result {
             Ok(result) => println!("membercluster/{name} {result}"),
             Err(error) if failure.is_none() => failure = Some(error),
             Err(error) => eprintln!("error: {error:#}"),

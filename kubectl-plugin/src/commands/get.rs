@@ -9,6 +9,7 @@ use anyhow::{Result, anyhow};
 use clap::{Args, ValueEnum};
 use clap_complete::engine::ArgValueCandidates;
 use crds::{ClusterScopeRollout, ClusterScopeRolloutStatus, PodCanaryStatus, Revision};
+use futures::{StreamExt as _, stream};
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
@@ -18,6 +19,7 @@ use serde_json::value::RawValue;
 
 use crate::arguments::{Connection, ControllerOptions, Format, parse_image_text, parse_rollout_name, rollout_names};
 use crate::controller::{StageTotals, get_workloads, search_images};
+use crate::hub::CONCURRENCY;
 use crate::namespaces::Namespaces;
 use crate::output::{fit_columns, print, rollback_window_end, sanitize_line};
 use crate::port_forward::connect_to_controller;
@@ -117,8 +119,9 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, options: &GetA
     }
     let mut rollouts = Vec::new();
     let mut failure = None;
-    for name in &options.names {
-        match hub.rollout(name).await.and_then(|rollout| options.namespaces.require(rollout)) {
+    let mut reads = stream::iter(&options.names).map(|name| hub.rollout(name)).buffered(CONCURRENCY);
+    while let Some(read) = reads.next().await {
+        match read.and_then(|rollout| options.namespaces.require(rollout)) {
             Ok(rollout) => rollouts.push(rollout),
             Err(error) if failure.is_none() => failure = Some(error),
             Err(error) => eprintln!("error: {error:#}"),

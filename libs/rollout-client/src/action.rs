@@ -1,7 +1,6 @@
-//! Creates a `RolloutAction` as the user and waits for the controller to report its outcome.
+//! Creates a `RolloutAction` as the user, and describes its outcome.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use crds::{
@@ -10,7 +9,6 @@ use crds::{
 };
 use kube::ResourceExt as _;
 use kube::api::PostParams;
-use kube::runtime::wait::await_condition;
 
 use crate::revision::{format_revision, resolve, resolve_reviewed, spec_revision};
 use crate::run::{self, format_step};
@@ -77,6 +75,12 @@ impl ActionRequest<'_> {
             Self::Resume { .. } => ActionKind::Resume,
             Self::AcceptHub => ActionKind::AcceptHub,
         }
+    }
+
+    /// Returns whether the status must describe the current spec. Only the status has the version of a revision that was
+    /// just applied.
+    pub fn needs_observed_spec(self) -> bool {
+        self.kind() == ActionKind::Expedite
     }
 
     /// Returns the revision that the user has named, if any.
@@ -259,50 +263,28 @@ impl ActionRequest<'_> {
 
 /// Fetches the rollout to build an action from.
 pub async fn fetch_rollout(hub: &HubClient, name: &str, request: ActionRequest<'_>) -> Result<ClusterScopeRollout> {
-    // Only the status has the version of a revision that was just applied.
-    if request.kind() == ActionKind::Expedite {
-        fetch_observed(hub, name).await
-    } else {
-        hub.rollout_for_action(name).await
-    }
+    if request.needs_observed_spec() { fetch_observed(hub, name).await } else { hub.rollout_for_action(name).await }
 }
 
-/// Creates a `RolloutAction` as the user, from the result of [`ActionRequest::to_spec`].
-pub async fn submit_action(hub: &HubClient, mut spec: RolloutActionSpec, reason: &str) -> Result<RolloutAction> {
+/// Creates a `RolloutAction` as the user, from the result of [`ActionRequest::to_spec`]. Admission requires
+/// `user` to be [`HubClient::username`].
+pub async fn submit_action(
+    hub: &HubClient,
+    mut spec: RolloutActionSpec,
+    user: &str,
+    reason: &str,
+) -> Result<RolloutAction> {
     reason.trim().clone_into(&mut spec.reason);
     ensure!(
         spec.action == ActionKind::Approve || !spec.reason.is_empty(),
         "a reason is required, and must not be blank"
     );
-    spec.user = hub.username().await?;
+    user.clone_into(&mut spec.user);
     let mut object = RolloutAction::new("", spec);
     object.metadata.name = None;
     object.metadata.generate_name = Some(format!("{}-{}-", object.spec.rollout.name, object.spec.action.subcommand()));
     let parameters = PostParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PostParams::default() };
     with_timeout(hub.actions().create(&parameters, &object)).await
-}
-
-/// Waits up to `timeout` for the action's outcome, and returns the latest state of the action.
-pub async fn wait_for_outcome(
-    hub: &HubClient,
-    created_action: RolloutAction,
-    timeout: Duration,
-) -> Result<RolloutAction> {
-    let name = created_action.name_any();
-    if timeout.is_zero() {
-        return Ok(created_action);
-    }
-    if !hub.can_watch_actions().await? {
-        return crate::recent_actions::wait_in_status(hub, created_action, timeout).await;
-    }
-    let is_finished =
-        |action: Option<&RolloutAction>| action.is_none_or(|action| outcome(action).0 != ActionOutcome::Pending);
-    match tokio::time::timeout(timeout, await_condition(hub.actions(), &name, is_finished)).await {
-        Ok(Ok(Some(action))) => Ok(action),
-        Ok(Ok(None)) => bail!("RolloutAction {name} was deleted"),
-        Ok(Err(error)) => Err(anyhow::Error::from(error).context(format!("failed to watch RolloutAction {name}"))),
-        Err(_) => with_timeout(hub.actions().get(&name)).await,
-    }
 }
 
 /// Returns the outcome of an action and its message.

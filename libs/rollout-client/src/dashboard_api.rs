@@ -16,6 +16,7 @@ use serde_json::value::RawValue;
 
 use crate::action::{self, ActionRequest};
 use crate::hub::MAX_PARSED_BYTES;
+use crate::outcomes::wait_for_outcome;
 use crate::revision::version_in_status;
 use crate::spec::{self, Preconditions};
 use crate::{HubClient, pause, undo};
@@ -227,10 +228,10 @@ async fn submit_and_wait(hub: &HubClient, request: ActionRequest<'_>, body: &Act
     let mut spec = request.to_spec(&rollout, Some(body.run))?;
     spec.effect.clone_from(&body.effect);
     let version = version_in_status(&rollout.status.unwrap_or_default(), &spec.revision).to_owned();
-    let created = action::submit_action(hub, spec, &body.reason).await?;
+    let created = action::submit_action(hub, spec, &hub.username().await?, &body.reason).await?;
     let timeout = if body.no_wait { Duration::ZERO } else { OUTCOME_TIMEOUT };
     // The action exists and may still be applied, so a failure to read it is no failure of the action.
-    let latest = action::wait_for_outcome(hub, created.clone(), timeout).await.unwrap_or(created);
+    let latest = Box::pin(wait_for_outcome(hub, created.clone(), timeout)).await.unwrap_or(created);
     let outcome = action::outcome(&latest).0;
     let message = action::format_outcome(&latest, &version);
     if outcome == ActionOutcome::Rejected {

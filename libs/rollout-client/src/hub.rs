@@ -56,8 +56,14 @@ pub(crate) type RolloutChanges = BoxStream<'static, kube::Result<()>>;
 #[derive(Clone)]
 pub struct HubClient {
     client: Client,
-    /// The result of [`Self::can_watch_actions`]. A bulk command needs it for each of its actions.
+    /// The result of [`Self::can_watch_actions`]. The dashboard needs it for each action.
     can_watch_actions: Arc<OnceCell<bool>>,
+}
+
+impl std::fmt::Debug for HubClient {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("HubClient").finish_non_exhaustive()
+    }
 }
 
 impl HubClient {
@@ -127,24 +133,12 @@ impl HubClient {
     ///
     /// Fails if the request fails, or if the rollout does not exist, is unreadable or is too large to parse.
     pub async fn rollout(&self, name: &str) -> Result<ClusterScopeRollout> {
-        let json = self.rollout_json(name).await?;
-        ensure!(
-            crds::parsed_size(json.as_bytes()) <= MAX_PARSED_BYTES,
-            "rollout \"{name}\" is too large to read. Fix or delete it with kubectl. To see its status, run: {}",
-            crds::command!("kubectl get csro {name} -o wide", name)
-        );
-        serde_json::from_str(&json).with_context(|| format!("failed to parse rollout \"{name}\""))
+        parse_rollout(name, &self.rollout_json(name).await?)
     }
 
-    /// Fetches the named rollout to act on its run. If the rollout is too large to parse or unreadable, the result has
-    /// only its name, UID and status, and a spec with the same scopes.
+    /// Fetches the named rollout to act on its run. See [`parse_rollout_for_action`].
     pub async fn rollout_for_action(&self, name: &str) -> Result<ClusterScopeRollout> {
-        let json = self.rollout_json(name).await?;
-        let fits = crds::parsed_size(json.as_bytes()) <= MAX_PARSED_BYTES;
-        if fits && let Ok(rollout) = serde_json::from_str(&json) {
-            return Ok(rollout);
-        }
-        outline(&json).with_context(|| format!("failed to parse rollout \"{name}\""))
+        parse_rollout_for_action(name, &self.rollout_json(name).await?)
     }
 
     async fn rollout_json(&self, name: &str) -> Result<String> {
@@ -295,6 +289,22 @@ impl HubClient {
         let user = review.status.and_then(|status| status.user_info);
         user.and_then(|user| user.username).context("the API server returned no username")
     }
+}
+
+/// Parses the named rollout, unless it is too large.
+pub fn parse_rollout(name: &str, json: &str) -> Result<ClusterScopeRollout> {
+    ensure!(
+        crds::parsed_size(json.as_bytes()) <= MAX_PARSED_BYTES,
+        "rollout \"{name}\" is too large to read. Fix or delete it with kubectl. To see its status, run: {}",
+        crds::command!("kubectl get csro {name} -o wide", name)
+    );
+    serde_json::from_str(json).with_context(|| format!("failed to parse rollout \"{name}\""))
+}
+
+/// Parses the named rollout to act on its run. If the rollout is too large to parse or unreadable, the result has only its
+/// name, UID and status, and a spec with the same scopes.
+pub fn parse_rollout_for_action(name: &str, json: &str) -> Result<ClusterScopeRollout> {
+    parse_rollout(name, json).or_else(|_| outline(json)).with_context(|| format!("failed to parse rollout \"{name}\""))
 }
 
 /// Returns a rollout with the name, UID, status, pause and scopes of the one in `json`, without parsing the rest.

@@ -12,6 +12,7 @@ pub mod dashboard_api;
 pub mod diff;
 pub mod gitops;
 mod hub;
+pub mod outcomes;
 pub mod pause;
 mod recent_actions;
 pub mod revision;
@@ -20,7 +21,9 @@ pub mod run;
 pub mod spec;
 pub mod undo;
 
-pub use hub::{HubClient, UnauthenticatedError, with_timeout, write_unless_conflict};
+pub use hub::{
+    HubClient, UnauthenticatedError, parse_rollout, parse_rollout_for_action, with_timeout, write_unless_conflict,
+};
 
 /// The field manager for writes made through this crate.
 ///

@@ -12,15 +12,14 @@ use crate::HubClient;
 use crate::hub::RolloutChanges;
 
 /// The delay after a watch has failed or ended. For a user who may only get the rollout, it is the interval between reads.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Waits up to `timeout` for the action to appear in `status.recentActions`, and returns it with its outcome, if any.
+/// Waits until `deadline` for the action to appear in `status.recentActions`, and returns it with its outcome, if any.
 pub(crate) async fn wait_in_status(
     hub: &HubClient,
     mut action: RolloutAction,
-    timeout: Duration,
+    deadline: Instant,
 ) -> Result<RolloutAction> {
-    let deadline = Instant::now() + timeout;
     let name = action.spec.rollout.name.clone();
     let mut watch = None;
     loop {
@@ -77,7 +76,8 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::action::{outcome, wait_for_outcome};
+    use crate::action::outcome;
+    use crate::outcomes::wait_for_outcome;
 
     const ROLLOUTS: &str = "/apis/rollout.example.com/v1alpha1/clusterscoperollouts";
 

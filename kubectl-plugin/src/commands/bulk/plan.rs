@@ -10,7 +10,7 @@ use kube::ResourceExt as _;
 use rollout_client::action::{ActionRequest, fetch_rollout};
 use rollout_client::revision::{format_revision, spec_revision, version_in_status};
 use rollout_client::spec::{Preconditions, is_observed};
-use rollout_client::{HubClient, pause, run};
+use rollout_client::{HubClient, parse_rollout, parse_rollout_for_action, pause, run};
 
 use crate::commands::action::WaitOptions;
 
@@ -122,6 +122,16 @@ impl Operation<'_> {
             Self::Action { request, .. } => fetch_rollout(hub, name, request).await,
             Self::Pause | Self::Unpause => hub.rollout(name).await,
         }
+    }
+
+    /// Like [`Self::fetch`], for a rollout that a list has just returned as `json`.
+    pub(super) async fn read_listed(self, hub: &HubClient, name: &str, json: &str) -> Result<ClusterScopeRollout> {
+        let Self::Action { request, .. } = self else { return parse_rollout(name, json) };
+        let rollout = parse_rollout_for_action(name, json)?;
+        if request.needs_observed_spec() && !is_observed(&rollout) {
+            return self.fetch(hub, name).await;
+        }
+        Ok(rollout)
     }
 
     pub(super) fn plan(self, rollout: &ClusterScopeRollout) -> Result<Plan> {
