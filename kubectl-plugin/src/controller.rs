@@ -38,6 +38,10 @@ pub(crate) fn controller_client(url: &str) -> Result<Client> {
         "{TOKEN_ENV} would be sent to {url} unencrypted; use an https URL, or omit --controller to port-forward"
     );
     config.auth_info.token = token.map(Into::into);
+    // Loading the system's certificates takes longer than most requests.
+    if config.cluster_url.scheme_str() == Some("http") {
+        config.root_cert = Some(Vec::new());
+    }
     // kube's retries outlast every timeout, which would hide the controller's reason for a 503.
     config.default_retry = false;
     // The event stream stays open as long as the dashboard does.
@@ -171,12 +175,40 @@ pub(crate) async fn preview_strategy(
     send(controller_url, request, PLAN_TIMEOUT).await
 }
 
+/// Whether a plan asks the agents about the workload and their permissions. It waits five seconds for a silent one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AgentCheck {
+    Run,
+    Skip,
+}
+
 /// Requests the plan of a rollout.
-pub(crate) async fn request_plan(controller_url: &str, request: &PlanRequest) -> Result<PlanResponse> {
+pub(crate) async fn request_plan(
+    controller_url: &str,
+    request: &PlanRequest,
+    agents: AgentCheck,
+) -> Result<PlanResponse> {
     let body = serde_json::to_vec(request).context("failed to serialize the rollout")?;
-    let request = Request::new("/api/v1/plan").create(&PostParams::default(), body)?;
+    // An older controller ignores a parameter, but would refuse a field of the body.
+    let path = if agents == AgentCheck::Skip { "/api/v1/plan?skipAgents=true" } else { "/api/v1/plan" };
+    let request = http::Request::post(path).header(http::header::CONTENT_TYPE, "application/json").body(body)?;
     send(controller_url, request, PLAN_TIMEOUT).await
 }
+
+/// An error response of the controller.
+#[derive(Debug)]
+pub(crate) struct ControllerError {
+    pub code: u16,
+    message: String,
+}
+
+impl std::fmt::Display for ControllerError {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "error from controller ({}): {}", self.code, self.message)
+    }
+}
+
+impl std::error::Error for ControllerError {}
 
 async fn send<T: DeserializeOwned>(
     controller_url: &str,
@@ -196,7 +228,7 @@ async fn send<T: DeserializeOwned>(
         Err(kube::Error::Api(status)) if status.code == 401 => {
             Err(anyhow!("unauthorized: {} (set {TOKEN_ENV} to a hub token)", status.message))
         }
-        Err(kube::Error::Api(status)) => Err(anyhow!("error from controller ({}): {}", status.code, status.message)),
+        Err(kube::Error::Api(status)) => Err(ControllerError { code: status.code, message: status.message }.into()),
         Err(error) => Err(error).with_context(unreachable_message),
     }
 }

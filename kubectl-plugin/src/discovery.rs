@@ -3,33 +3,29 @@
 //! The source is the subject of the controller's `ClusterRoleBinding`, which only an administrator can write. A search
 //! for labeled pods or `ConfigMap`s would let a tenant pose as the controller from the tenant's own namespace.
 
-use std::time::Duration;
-
-use anyhow::{Context as _, Result, anyhow};
-
-use crate::arguments::Connection;
-use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
+use anyhow::{Result, anyhow};
+use k8s_openapi::api::rbac::v1::ClusterRoleBinding;
+use kube::Api;
+use rollout_client::{HubClient, with_timeout};
 
 /// The namespace of the controller and of the agent in the Kustomize bases.
 pub(crate) const DEFAULT_NAMESPACE: &str = "rollout-system";
-/// Timeout for kubectl to read one object, including a credential plugin.
-const TIMEOUT: Duration = Duration::from_secs(20);
+/// Selects the controller's pods and its `StatefulSet`, which an overlay may rename.
+pub(crate) const CONTROLLER_SELECTOR: &str = "app.kubernetes.io/name=global-controller";
 
 /// Returns `requested`, or else the namespace in which the controller is installed. Returns the default namespace if
 /// the binding does not exist, because an overlay may rename it.
-pub(crate) async fn controller_namespace(connection: &Connection, requested: Option<&str>) -> Result<String> {
+pub(crate) async fn controller_namespace(hub: &HubClient, requested: Option<&str>) -> Result<String> {
     if let Some(namespace) = requested {
         return Ok(namespace.to_owned());
     }
-    let mut command = kubectl(connection);
-    command.args(["get", "clusterrolebinding", "global-controller", "--ignore-not-found"]);
-    command.arg(r#"--output=jsonpath={.subjects[?(@.kind=="ServiceAccount")].namespace}"#);
-    let failure = |cause: String| {
-        anyhow!("unable to find the controller's namespace on the hub: {cause}; specify it with --controller-namespace")
-    };
-    let output = tokio::time::timeout(TIMEOUT, command.output()).await;
-    let output = output.map_err(|_| failure(format!("timed out after {}s", TIMEOUT.as_secs())))?;
-    let output = output.context(KUBECTL_NOT_FOUND)?;
-    let namespaces = String::from_utf8_lossy(check_output(&output).map_err(failure)?);
-    Ok(namespaces.split_whitespace().next().unwrap_or(DEFAULT_NAMESPACE).to_owned())
+    let bindings = Api::<ClusterRoleBinding>::all(hub.client());
+    let binding = with_timeout(bindings.get_opt("global-controller")).await.map_err(|cause| {
+        anyhow!(
+            "unable to find the controller's namespace on the hub: {cause:#}; specify it with --controller-namespace"
+        )
+    })?;
+    let subjects = binding.and_then(|binding| binding.subjects).unwrap_or_default();
+    let mut accounts = subjects.into_iter().filter(|subject| subject.kind == "ServiceAccount");
+    Ok(accounts.find_map(|account| account.namespace).unwrap_or_else(|| DEFAULT_NAMESPACE.to_owned()))
 }

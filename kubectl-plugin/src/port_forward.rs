@@ -1,23 +1,27 @@
 //! Connects to a controller's dashboard listener, at a URL given by the user or through `kubectl port-forward` with the
 //! user's own credentials.
+//!
+//! kubectl takes 0.1s to start, so it only forwards the port. `kube` could do that too, but only over a `WebSocket`, which
+//! requires `get` on `pods/portforward`. kubectl falls back to SPDY, for which `create` is enough.
 
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
+use rollout_client::{HubClient, with_timeout};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::process::Child;
 use tokio::time::timeout;
 
 use crate::arguments::{Connection, ControllerOptions};
-use crate::discovery::controller_namespace;
-use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl};
+use crate::discovery::{CONTROLLER_SELECTOR, controller_namespace};
+use crate::kubectl::{KUBECTL_NOT_FOUND, kubectl};
 
-/// Timeout for kubectl to find a pod, and to open the port.
+/// Timeout for kubectl to open the port.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// The kubectl output template that prints each pod's name and readiness.
-const POD_TEMPLATE: &str =
-    r#"jsonpath={range .items[*]}{.metadata.name} {.status.containerStatuses[0].ready}{"\n"}{end}"#;
 const URL_HINT: &str = "use --controller to specify the controller URL";
 
 /// The address of a controller. A port-forward stays open until this value is dropped.
@@ -34,26 +38,23 @@ pub(crate) async fn connect_to_controller(
 ) -> Result<ControllerAddress> {
     match &controller.url {
         Some(url) => Ok(ControllerAddress { url: url.clone(), port_forward: None }),
-        None => forward_to_pod(connection, controller, None).await,
+        None => Box::pin(forward_to_pod(connection, controller, None)).await,
     }
 }
 
-/// Returns the name of a controller pod, preferring a ready one. Selects by label, because an overlay may rename the
-/// `StatefulSet`.
-async fn find_pod(connection: &Connection, namespace: &str) -> Result<String> {
-    let mut command = kubectl(connection);
-    command.args(["get", "pods", "--selector=app.kubernetes.io/name=global-controller", "--output", POD_TEMPLATE]);
-    let output = timeout(TIMEOUT, command.args(["--namespace", namespace]).output()).await;
-    let output = output
-        .with_context(|| format!("timed out after {}s listing controller pods; {URL_HINT}", TIMEOUT.as_secs()))?;
-    let output = output.context(KUBECTL_NOT_FOUND)?;
-    let text = check_output(&output)
-        .map_err(|stderr| anyhow!("unable to list controller pods: {}", add_hint(&stderr, namespace)))?;
-    let text = String::from_utf8_lossy(text);
-    let preferred_pod = text.lines().filter_map(|line| line.split_once(' ')).min_by_key(|(_, ready)| *ready != "true");
-    let (name, _) =
-        preferred_pod.with_context(|| format!("no controller pod found in namespace {namespace}; {URL_HINT}"))?;
-    Ok(name.to_owned())
+/// Returns the name of a controller pod, preferring a ready one.
+async fn find_pod(hub: &HubClient, namespace: &str) -> Result<String> {
+    let api = Api::<Pod>::namespaced(hub.client(), namespace);
+    let pods = with_timeout(api.list(&ListParams::default().labels(CONTROLLER_SELECTOR)))
+        .await
+        .map_err(|error| anyhow!("unable to list controller pods: {}", add_hint(&format!("{error:#}"), namespace)))?;
+    let preferred = pods.items.iter().min_by_key(|pod| !is_ready(pod));
+    Ok(preferred.with_context(|| format!("no controller pod found in namespace {namespace}; {URL_HINT}"))?.name_any())
+}
+
+fn is_ready(pod: &Pod) -> bool {
+    let containers = pod.status.as_ref().and_then(|status| status.container_statuses.as_deref());
+    containers.unwrap_or_default().first().is_some_and(|container| container.ready)
 }
 
 /// Starts a port-forward from a free local port to `pod`, or else to any controller pod.
@@ -62,14 +63,15 @@ pub(crate) async fn forward_to_pod(
     controller: &ControllerOptions,
     pod: Option<&str>,
 ) -> Result<ControllerAddress> {
-    let namespace = controller_namespace(connection, controller.namespace.as_deref()).await?;
+    let hub = crate::hub::connect(connection).await?;
+    let namespace = controller_namespace(&hub, controller.namespace.as_deref()).await?;
     let mut command = kubectl(connection);
     command.args(["port-forward", "--address=127.0.0.1", "--namespace", &namespace]);
     let pod = match pod {
-        Some(pod) => format!("pod/{pod}"),
-        None => find_pod(connection, &namespace).await?,
+        Some(pod) => pod.to_owned(),
+        None => find_pod(&hub, &namespace).await?,
     };
-    command.arg(pod).arg(format!(":{}", controller.dashboard_port));
+    command.arg(format!("pod/{pod}")).arg(format!(":{}", controller.dashboard_port));
     let mut child = command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -97,13 +99,13 @@ pub(crate) async fn forward_to_pod(
     bail!("unable to port-forward to the controller: {}", add_hint(stderr.trim(), &namespace))
 }
 
-/// Adds the next step to an error of kubectl.
-fn add_hint(stderr: &str, namespace: &str) -> String {
-    if !stderr.contains(" is forbidden: ") {
-        return format!("{stderr}; {URL_HINT}");
+/// Adds the next step to an error of the hub or of kubectl.
+fn add_hint(error: &str, namespace: &str) -> String {
+    if !error.contains(" is forbidden: ") {
+        return format!("{error}; {URL_HINT}");
     }
     format!(
-        "{stderr}
+        "{error}
 You may not port-forward to the controller. For your team's rollouts, use the exposed dashboard instead:
   export CLUSTERROLLOUT_CONTROLLER=https://DASHBOARD_HOST CLUSTERROLLOUT_TOKEN=YOUR_HUB_TOKEN
 An administrator exposes it with dashboard.exposed=true in the hub chart. These commands need no controller:
@@ -113,4 +115,31 @@ An administrator exposes it with dashboard.exposed=true in the hub chart. These 
 A port-forward requires get and list on pods, and create on pods/portforward, in the namespace {namespace}. \
 It reveals the rollouts of all teams."
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::routing::get;
+    use axum::{Json, Router};
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn ready_pod_is_found_in_the_namespace_of_the_binding_without_kubectl() {
+        let subjects = json!([{"kind": "User", "name": "a", "namespace": "other"},
+                              {"kind": "ServiceAccount", "name": "b", "namespace": "platform"}]);
+        let binding = json!({"roleRef": {"apiGroup": "", "kind": "", "name": ""}, "subjects": subjects});
+        let pods = [("down", false), ("up", true)].map(|(name, ready)| {
+            let container = json!({"name": "a", "image": "", "imageID": "", "restartCount": 0, "ready": ready});
+            json!({"metadata": {"name": name}, "status": {"containerStatuses": [container]}})
+        });
+        let binding_path = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/global-controller";
+        let routes: Router = Router::new()
+            .route(binding_path, get(async move || Json(binding)))
+            .route("/api/v1/namespaces/platform/pods", get(async move || Json(json!({"metadata": {}, "items": pods}))));
+        let hub = HubClient::new(kube::Client::new(routes, "default"));
+        let namespace = controller_namespace(&hub, None).await.unwrap();
+        assert_eq!(find_pod(&hub, &namespace).await.unwrap(), "up");
+    }
 }

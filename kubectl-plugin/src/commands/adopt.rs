@@ -9,24 +9,26 @@ mod strategy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::{Args as _, FromArgMatches as _};
 use crds::yaml::format_block;
-use crds::{ClusterScopeRollout, ClusterSelector, MemberCluster, PlanRequest, PlanResponse, RolloutStrategy};
+use crds::{ClusterScopeRollout, ClusterSelector, MemberCluster, PlanResponse, RolloutStrategy};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt as _};
 use rollout_client::{HubClient, with_timeout};
 use serde_json::{Value, json};
 
 pub(crate) use self::arguments::AdoptArguments;
-use super::plan::plan_on_leader;
+use super::plan::client::{PlanClient, build_request};
+use super::plan::files::AppliedObjects;
 use super::render::strategy::build_rollout;
 use crate::arguments::{Connection, ControllerOptions};
-use crate::controller::request_plan;
+use crate::controller::AgentCheck;
 use crate::input::read_file;
 use crate::output::sanitize_line;
-use crate::port_forward::{ControllerAddress, connect_to_controller};
+use crate::port_forward::connect_to_controller;
 use choice::Fleet;
 use deployer::Deployer;
 use fit::{Fit, Fitter};
@@ -147,40 +149,32 @@ async fn build_rollouts(
 
 /// Requests plans from the controller, as `plan` does without flags.
 struct Planner<'a> {
-    connection: &'a Connection,
-    options: ControllerOptions,
     /// A user who cannot reach the controller can still adopt.
-    address: Result<ControllerAddress>,
+    client: Option<PlanClient<'a>>,
     /// The strategy that is not on the hub yet.
-    strategies: Vec<RolloutStrategy>,
+    applied: AppliedObjects,
 }
 
 impl<'a> Planner<'a> {
     async fn connect(connection: &'a Connection, strategy: Option<&Value>) -> Result<Self> {
         let defaults = ControllerOptions::augment_args(clap::Command::new("adopt")).try_get_matches_from(["adopt"])?;
         let options = ControllerOptions::from_arg_matches(&defaults)?;
-        let address = connect_to_controller(connection, &options).await;
+        let address = connect_to_controller(connection, &options).await.ok();
+        let client = address.map(|address| PlanClient::new(connection, &options, Arc::new(address), AgentCheck::Run));
         let strategies = Vec::from_iter(strategy.cloned().map(serde_json::from_value).transpose()?);
-        Ok(Self { connection, options, address, strategies })
+        Ok(Self { client, applied: AppliedObjects { strategies, ..AppliedObjects::default() } })
     }
 
     async fn plan(&self, name: &str, spec: &Value) -> Result<PlanResponse> {
-        // The hints of the error are about flags and commands other than `adopt`.
-        let address = self.address.as_ref().map_err(|_| {
-            anyhow!("unable to port-forward to the controller. To see why, run: kubectl clusterrollout check")
-        })?;
+        // The hints of the port-forward's error are about flags and commands other than `adopt`.
+        let client = self
+            .client
+            .as_ref()
+            .context("unable to port-forward to the controller. To see why, run: kubectl clusterrollout check")?;
         // The controller requires a UID. This one belongs to no stored rollout.
         let metadata = json!({"name": name, "uid": "not-created"});
-        let request = PlanRequest {
-            rollout: serde_json::from_value(build_object("ClusterScopeRollout", &metadata, spec))?,
-            members: Vec::new(),
-            templates: Vec::new(),
-            strategies: self.strategies.clone(),
-            policies: Vec::new(),
-            diff: false,
-        };
-        let plan = request_plan(&address.url, &request).await?;
-        Ok(plan_on_leader(self.connection, &self.options, &request, &plan).await.unwrap_or(plan))
+        let rollout = serde_json::from_value(build_object("ClusterScopeRollout", &metadata, spec))?;
+        client.request(&build_request(rollout, &self.applied, false)).await
     }
 }
 

@@ -1,13 +1,15 @@
 //! `check`: verifies an installation. This file gathers the evidence, and `findings` judges it.
 
 mod findings;
+mod metrics;
 mod receivers;
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use anyhow::Result;
 use clap::Args;
-use crds::{ClusterScopeRollout, ControllerHealth, MemberCluster, PlanRequest};
+use crds::{ControllerHealth, MemberCluster};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::Api;
@@ -15,17 +17,16 @@ use kube::api::ListParams;
 use rollout_client::{HubClient, with_timeout};
 
 use self::findings::{Finding, Verdict};
-use super::plan::plan_on_leader;
+use super::plan::client::PlanClient;
 use crate::arguments::{Connection, ControllerOptions, Format, parse_rollout_name};
-use crate::discovery::controller_namespace;
+use crate::controller::AgentCheck;
+use crate::discovery::{CONTROLLER_SELECTOR, controller_namespace};
 use crate::hub::{INSTALL_FIX, has_rollouts, served_resources};
 use crate::port_forward::{ControllerAddress, connect_to_controller};
 use crate::{controller, output};
 
 /// Number of members per list page.
 const PAGE_SIZE: u32 = 500;
-/// Number of rollouts whose metrics are checked. Each takes a preflight on up to 100 clusters.
-const MAX_PLANNED: u32 = 20;
 const ACCESS_FIX: &str = "Fix the error, or run the check as a hub administrator.";
 
 /// Check the installation, the member clusters and the metric sources
@@ -89,7 +90,7 @@ async fn check_hub(hub: &HubClient, connection: &Connection, options: &Controlle
 
 async fn check_installation(hub: &HubClient, connection: &Connection, options: &ControllerOptions) -> Vec<Finding> {
     let (replicas, controller, members) =
-        tokio::join!(read_replicas(hub, connection, options), read_health(connection, options), list_members(hub));
+        tokio::join!(read_replicas(hub, options), read_health(connection, options), list_members(hub));
     let mut findings = vec![match &replicas {
         Ok((namespace, Some((ready, desired)))) => findings::judge_replicas(namespace, *ready, *desired),
         Ok((namespace, None)) => {
@@ -125,56 +126,39 @@ async fn check_installation(hub: &HubClient, connection: &Connection, options: &
         ),
         Err(error) => findings.push(not_checked("members", &error)),
     }
-    if let Ok((address, health)) = &controller {
-        match controller::get_sources(&address.url).await {
-            Ok(sources) => findings.extend(findings::judge_sources(&sources, health.measured_from)),
-            Err(error) => findings.push(not_checked("sources", &error)),
-        }
-        findings.push(match controller::get_hold_coverage(&address.url).await {
-            Ok(coverage) => receivers::judge_coverage(&coverage),
-            Err(error) => Verdict::Warning.of("notifications", format!("not checked: {error:#}")).with_fix(ACCESS_FIX),
-        });
-        match check_workloads(hub, connection, options, address).await {
-            Ok(workloads) => findings.extend(workloads),
-            Err(error) => {
-                findings.push(Verdict::Warning.of("metrics", format!("not checked: {error:#}")).with_fix(ACCESS_FIX));
-            }
-        }
+    if let Ok((address, health)) = controller {
+        findings.extend(Box::pin(check_gates(hub, connection, options, Arc::new(address), &health)).await);
     }
     findings
 }
 
-/// Returns what `plan` says about the metrics of each workload of the first rollouts.
-async fn check_workloads(
+/// Checks the sources, the receivers and the rollouts' metrics together, because each can wait for a slow server.
+async fn check_gates(
     hub: &HubClient,
     connection: &Connection,
     options: &ControllerOptions,
-    address: &ControllerAddress,
-) -> Result<Vec<Finding>> {
-    let api: Api<ClusterScopeRollout> = Api::all(hub.client());
-    let page = with_timeout(api.list(&ListParams::default().limit(MAX_PLANNED))).await?;
-    let mut findings = Vec::new();
-    for rollout in page.items {
-        let request = PlanRequest {
-            rollout,
-            members: Vec::new(),
-            templates: Vec::new(),
-            strategies: Vec::new(),
-            policies: Vec::new(),
-            diff: false,
-        };
-        // A rollout that cannot be planned says why in its own status.
-        let Ok(plan) = controller::request_plan(&address.url, &request).await else { continue };
-        let plan = plan_on_leader(connection, options, &request, &plan).await.unwrap_or(plan);
-        findings.extend(findings::judge_gate_sources(&plan));
-        findings.extend(findings::judge_measurements(&plan));
-    }
-    if page.metadata.continue_.is_some_and(|token| !token.is_empty()) {
-        let text =
-            format!("checked the first {MAX_PLANNED} rollouts; for another, run: kubectl clusterrollout plan NAME");
-        findings.push(Verdict::Passed.of("metrics", text));
-    }
-    Ok(findings)
+    address: Arc<ControllerAddress>,
+    health: &ControllerHealth,
+) -> Vec<Finding> {
+    // No finding depends on what the agents say about a payload.
+    let client = PlanClient::new(connection, options, Arc::clone(&address), AgentCheck::Skip);
+    let (sources, coverage, metrics) = tokio::join!(
+        controller::get_sources(&address.url),
+        controller::get_hold_coverage(&address.url),
+        metrics::check_rollouts(hub, &client)
+    );
+    let warn = |check, error: anyhow::Error| {
+        Verdict::Warning.of(check, format!("not checked: {error:#}")).with_fix(ACCESS_FIX)
+    };
+    let mut findings = match sources {
+        Ok(sources) => findings::judge_sources(&sources, health.measured_from),
+        Err(error) => vec![not_checked("sources", &error)],
+    };
+    findings.push(
+        coverage.map_or_else(|error| warn("notifications", error), |coverage| receivers::judge_coverage(&coverage)),
+    );
+    findings.extend(metrics.unwrap_or_else(|error| vec![warn("metrics", error)]));
+    findings
 }
 
 fn not_checked(check: &str, error: &anyhow::Error) -> Finding {
@@ -197,15 +181,10 @@ async fn check_crds(hub: &HubClient) -> Finding {
 }
 
 /// Returns the controller's namespace, and its ready and desired replicas if it has a `StatefulSet`.
-async fn read_replicas(
-    hub: &HubClient,
-    connection: &Connection,
-    options: &ControllerOptions,
-) -> Result<(String, Option<(i32, i32)>)> {
-    let namespace = controller_namespace(connection, options.namespace.as_deref()).await?;
+async fn read_replicas(hub: &HubClient, options: &ControllerOptions) -> Result<(String, Option<(i32, i32)>)> {
+    let namespace = controller_namespace(hub, options.namespace.as_deref()).await?;
     let api: Api<StatefulSet> = Api::namespaced(hub.client(), &namespace);
-    let list =
-        with_timeout(api.list(&ListParams::default().labels("app.kubernetes.io/name=global-controller"))).await?;
+    let list = with_timeout(api.list(&ListParams::default().labels(CONTROLLER_SELECTOR))).await?;
     let counts = list.items.into_iter().next().map(|set| {
         let ready = set.status.and_then(|status| status.ready_replicas).unwrap_or(0);
         (ready, set.spec.replicas.unwrap_or(1))

@@ -52,7 +52,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_mins(1);
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &EnrollArguments) -> Result<ExitCode> {
     let permissions = Permissions::from_arguments(arguments)?;
     let targets = targets::resolve(connection, arguments).await?;
-    let hub_namespace = controller_namespace(connection, arguments.controller_namespace.as_deref()).await?;
+    let hub_namespace = controller_namespace(hub, arguments.controller_namespace.as_deref()).await?;
     wait_for_controller(hub, &hub_namespace, arguments).await?;
     let join_info =
         if arguments.agentless { None } else { Some(JoinInfo::fetch(hub, &hub_namespace, arguments).await?) };

@@ -1,5 +1,6 @@
 //! `plan`: previews a rollout before it is applied.
 
+pub(super) mod client;
 mod deletions;
 pub(super) mod files;
 mod rejection;
@@ -7,21 +8,23 @@ pub(super) mod strategy;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args};
 use clap_complete::engine::ArgValueCandidates;
-use crds::{PlanRequest, PlanResponse, PlannedContent, PlannedGate, PlannedMetric, PlannedStep, Seconds};
+use crds::{PlanResponse, PlannedContent, PlannedGate, PlannedMetric, PlannedStep, Seconds};
 use kube::ResourceExt as _;
 use rollout_client::HubClient;
 use rollout_client::run::format_step;
 
 use crate::arguments::{APPLY_FLAGS, Connection, ControllerOptions, Files, Format, parse_rollout_name, rollout_names};
+use crate::commands::plan::client::{PlanClient, build_request};
 use crate::commands::plan::files::AppliedObjects;
-use crate::controller;
+use crate::controller::AgentCheck;
 use crate::namespaces::Namespaces;
 use crate::output::{self, align_columns, format_names, wrap};
-use crate::port_forward::{connect_to_controller, forward_to_pod};
+use crate::port_forward::connect_to_controller;
 
 /// Maximum length of a variable's value in the table. JSON output has the whole value.
 const MAX_VALUE_CHARS: usize = 80;
@@ -65,11 +68,10 @@ pub(crate) struct PlanArguments {
 }
 
 pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &PlanArguments) -> Result<()> {
-    let applied = match &arguments.name {
-        Some(name) => AppliedObjects { rollouts: vec![hub.rollout(name).await?], ..AppliedObjects::default() },
-        None => files::read_previewed_files(connection, &arguments.files, |_| true).await?,
-    };
-    let address = connect_to_controller(connection, &arguments.controller).await?;
+    // Both start kubectl. An error in the input comes first, and does not wait for the controller.
+    let connect = async { Ok(connect_to_controller(connection, &arguments.controller).await) };
+    let (applied, address) = tokio::try_join!(Box::pin(read_input(hub, connection, arguments)), connect)?;
+    let address = Arc::new(address?);
     let mut errors = applied.errors.clone();
     let mut previews = Vec::new();
     for object in &applied.strategies {
@@ -78,7 +80,7 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
             Err(error) => errors.push(format!("{error:#}")),
         }
     }
-    let mut plans = Vec::new();
+    let mut permitted = Vec::new();
     for rollout in &applied.rollouts {
         let name = rollout.name_any();
         let scopes = crds::Scopes::from_spec(&rollout.spec);
@@ -86,18 +88,14 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
             errors.push(format!("{name}: --diff requires the deploy verb on {scopes}"));
             continue;
         }
-        let request = PlanRequest {
-            rollout: rollout.clone(),
-            members: applied.members.clone(),
-            templates: applied.templates.clone(),
-            strategies: applied.strategies.clone(),
-            policies: applied.policies.clone(),
-            diff: arguments.diff,
-        };
-        match controller::request_plan(&address.url, &request).await {
-            Ok(plan) => {
-                plans.push(plan_on_leader(connection, &arguments.controller, &request, &plan).await.unwrap_or(plan));
-            }
+        permitted.push(rollout);
+    }
+    let client = PlanClient::new(connection, &arguments.controller, address, AgentCheck::Run);
+    let requests = permitted.into_iter().map(|rollout| build_request(rollout.clone(), &applied, arguments.diff));
+    let mut plans = Vec::new();
+    for (name, plan) in client.request_all(requests).await {
+        match plan {
+            Ok(plan) => plans.push(plan),
             Err(error) => errors.push(format!("{name}: {error:#}")),
         }
     }
@@ -128,6 +126,13 @@ pub(crate) async fn run(hub: &HubClient, connection: &Connection, arguments: &Pl
     Ok(())
 }
 
+async fn read_input(hub: &HubClient, connection: &Connection, arguments: &PlanArguments) -> Result<AppliedObjects> {
+    match &arguments.name {
+        Some(name) => Ok(AppliedObjects { rollouts: vec![hub.rollout(name).await?], ..AppliedObjects::default() }),
+        None => files::read_previewed_files(connection, &arguments.files, |_| true).await,
+    }
+}
+
 fn print_one_or_all<T: serde::Serialize>(items: &[T], format: Format) -> Result<()> {
     match items {
         [] => Ok(()),
@@ -143,21 +148,6 @@ fn remove_queries(plan: &mut PlanResponse) {
     if queries.flat_map(std::mem::take).count() > 0 {
         plan.notes.push("--verbose shows the queries".to_owned());
     }
-}
-
-/// Repeats the request on the leader, if the plan asks for that. On failure, the first plan says what it lacks.
-pub(super) async fn plan_on_leader(
-    connection: &Connection,
-    options: &ControllerOptions,
-    request: &PlanRequest,
-    plan: &PlanResponse,
-) -> Option<PlanResponse> {
-    if options.url.is_some() {
-        return None;
-    }
-    let leader = plan.leader.as_deref()?;
-    let address = forward_to_pod(connection, options, Some(leader)).await.ok()?;
-    controller::request_plan(&address.url, request).await.ok()
 }
 
 /// Formats a plan as human-readable text.

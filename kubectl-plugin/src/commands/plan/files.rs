@@ -2,11 +2,12 @@
 //!
 //! kubectl reads the files and the hub dry-runs them, so that they are interpreted exactly as `kubectl apply` would.
 
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use crds::{ClusterScopeRollout, Manifest, MemberCluster, ObjectRef, RolloutAnalysisTemplate, RolloutStrategy};
+use futures::{StreamExt as _, stream};
 use serde_json::Value;
 
 use crate::arguments::{Connection, Files};
@@ -15,6 +16,8 @@ use crate::kubectl::{KUBECTL_NOT_FOUND, check_output, kubectl, run_with_input};
 
 /// Timeout for the dry run of one object. Reading the files has no timeout, because stdin may be interactive.
 const DRY_RUN_TIMEOUT: Duration = Duration::from_mins(1);
+/// Maximum number of concurrent dry runs. Each is a kubectl process that parses the hub's schemas.
+const MAX_DRY_RUNS: usize = 4;
 /// The API group prefix of this project's kinds.
 const GROUP_PREFIX: &str = "rollout.example.com/";
 /// Maximum number of objects listed in the error when the files contain no rollout.
@@ -96,10 +99,15 @@ async fn read_any_files(
     let (objects, read_error) = read_objects(connection, files).await?;
     let (rollout_objects, others): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_in_rollout_group);
     let mut applied = AppliedObjects { errors: read_error.into_iter().collect(), others, ..AppliedObjects::default() };
-    for object in rollout_objects {
-        applied.has_dry_run |= needs_dry_run(&object);
-        let result =
-            if needs_dry_run(&object) { dry_run(connection, files, &object).await } else { Ok(object.0.clone()) };
+    let dry_runs = stream::iter(&rollout_objects).map(async |object| {
+        let output = if needs_dry_run(object) { Some(dry_run(connection, files, object).await) } else { None };
+        (object, output)
+    });
+    let mut dry_runs = dry_runs.buffered(MAX_DRY_RUNS);
+    while let Some((object, output)) = dry_runs.next().await {
+        applied.has_dry_run |= output.is_some();
+        // This prints kubectl's warnings, which keep the order of the files.
+        let result = output.map_or_else(|| Ok(object.0.clone()), |output| parse_dry_run(object, &output?));
         let result = match result {
             Ok(result) => result,
             Err(error) => {
@@ -144,8 +152,7 @@ pub(crate) async fn read_objects(connection: &Connection, files: &Files) -> Resu
     Ok((objects.context("failed to parse the objects printed by kubectl")?, read_error))
 }
 
-/// Returns the object as the hub would store it, including defaults and fields retained from the live object.
-async fn dry_run(connection: &Connection, files: &Files, manifest: &Manifest) -> Result<Value> {
+async fn dry_run(connection: &Connection, files: &Files, manifest: &Manifest) -> Result<Output> {
     let mut command = kubectl(connection);
     command.args(["apply", "--dry-run=server", "--validate=strict", "--output=json", "--filename=-"]);
     command.args(files.server_side.then_some("--server-side"));
@@ -153,8 +160,12 @@ async fn dry_run(connection: &Connection, files: &Files, manifest: &Manifest) ->
     command.args(files.field_manager.iter().map(|manager| format!("--field-manager={manager}")));
     let text = serde_json::to_vec(manifest).context("failed to serialize the object")?;
     let result = tokio::time::timeout(DRY_RUN_TIMEOUT, run_with_input(command, &text)).await;
-    let output = result.map_err(|_| anyhow!("the dry run timed out after {}s", DRY_RUN_TIMEOUT.as_secs()))??;
-    match check_output(&output) {
+    result.map_err(|_| anyhow!("the dry run timed out after {}s", DRY_RUN_TIMEOUT.as_secs()))?
+}
+
+/// Returns the object as the hub would store it, including defaults and fields retained from the live object.
+fn parse_dry_run(manifest: &Manifest, output: &Output) -> Result<Value> {
+    match check_output(output) {
         Ok(stdout) => serde_json::from_slice(stdout).context("failed to parse the output of kubectl apply"),
         // Matches RBAC denials. Admission errors are worded differently.
         Err(stderr) if stderr.contains("\" cannot ") && stderr.contains(" resource \"") => {

@@ -68,10 +68,6 @@ async fn open_hub_source(
     arguments: &ReplayArguments,
     namespace: Option<&str>,
 ) -> Result<OpenSource> {
-    if arguments.controller.url.is_none() {
-        // Without a kubeconfig, kubectl would report a refused connection to localhost.
-        crate::hub::connect(connection).await?;
-    }
     let address = connect_to_controller(connection, &arguments.controller).await?;
     let found = controller::get_replay_source(&address.url, arguments.source.as_deref(), namespace).await?;
     let defaults = serde_json::from_value(found.default_gate)
