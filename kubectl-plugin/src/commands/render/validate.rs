@@ -1,5 +1,7 @@
 //! Checks rendered objects before they are printed or pushed. No message contains the value of a field.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, bail, ensure};
 use crds::{BundleError, Manifest, ManifestBundle, Manifests, PatchTarget, SecretError};
 use serde::Deserialize as _;
@@ -109,21 +111,23 @@ fn find_difference(one: &Value, other: &Value) -> Option<String> {
 pub(super) fn remove_duplicates(manifests: Vec<Manifest>) -> Result<Vec<Manifest>> {
     // Hooks with different events may share a name, and so may the objects of different variants.
     let events = |manifest: &Manifest| manifest.hook().map(|hook| hook.events);
-    let mut unique: Vec<(crds::ObjectRef, Manifest)> = Vec::new();
+    let mut unique: Vec<Manifest> = Vec::new();
+    let mut positions = BTreeMap::<String, Vec<usize>>::new();
     for manifest in manifests {
         let object = manifest.object();
-        let mut namesakes = unique.iter().filter(|(earlier, _)| earlier.is_same(&object));
+        let namesakes = positions.entry(object.key()).or_default();
         let is_copy =
-            |earlier: &Manifest| events(earlier) == events(&manifest) && earlier.variants() == manifest.variants();
-        let Some((_, earlier)) = namesakes.find(|(_, earlier)| is_copy(earlier)) else {
-            unique.push((object, manifest));
+            |earlier: &&Manifest| events(earlier) == events(&manifest) && earlier.variants() == manifest.variants();
+        let Some(earlier) = namesakes.iter().map(|position| &unique[*position]).find(is_copy) else {
+            namesakes.push(unique.len());
+            unique.push(manifest);
             continue;
         };
         if let Some(field) = find_difference(&earlier.0, &manifest.0) {
             bail!("{object} has two manifests that differ at {field}; remove or rename one");
         }
     }
-    Ok(unique.into_iter().map(|(_, manifest)| manifest).collect())
+    Ok(unique)
 }
 
 /// Checks the limits that the hub applies to an artifact.
