@@ -277,6 +277,8 @@ fn create_pool(config: &Config, tls: ClientConfig) -> Result<Pool, Error> {
 fn create_dialer(proxy: Option<Intercept>, tls: &ClientConfig) -> Dialer {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
+    // As in Go. Otherwise the end of a large request can wait 40ms for a delayed acknowledgment.
+    tcp.set_nodelay(true);
     let Some(proxy) = proxy else { return Dialer::new(tcp.map_response(MaybeHttpsStream::Http).map_err(Into::into)) };
     if matches!(proxy.uri().scheme_str(), Some("http" | "https")) {
         let tunnel = Tunnel::new(proxy.uri().clone(), HttpsConnector::from((tcp, tls.clone())));
