@@ -20,8 +20,11 @@ pub(crate) mod list;
 pub mod objects;
 pub mod permissions;
 pub(crate) mod pods;
+mod preconditions;
+pub mod read_only;
 pub mod replica_sets;
 pub mod request_gate;
+pub mod response_cache;
 pub(crate) mod scale;
 pub mod secrets;
 pub mod watch_scopes;
@@ -263,7 +266,7 @@ async fn call_with_timeout<T>(
     call: impl Future<Output = Result<T, kube::Error>>,
 ) -> Result<T, Error> {
     let _permit = request_gate::wait().await;
-    // A write first reads the cluster ID, which must not need a second permit.
+    // A write may read the cluster ID, which must not need a second permit.
     match tokio::time::timeout(timeout, request_gate::skip(call)).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(kube::Error::Api(status))) => {

@@ -35,6 +35,7 @@ use crate::cluster::id::ClusterId;
 use crate::cluster::lease::{LeaderElector, LeaseWatch};
 use crate::cluster::limits;
 use crate::cluster::permissions::PermissionCache;
+use crate::cluster::response_cache::ResponseCache;
 use crate::common::logging::with_causes;
 use crate::common::metrics::{GaugeGuard, Metrics};
 use crate::common::probes::HealthTracker;
@@ -173,6 +174,7 @@ impl MemberController {
             deadlines: Deadlines::default(),
             pod_tracker: PodTracker::default(),
             watch_registry: Arc::default(),
+            responses: ResponseCache::default(),
             problems: Arc::clone(&problems),
             metrics: Arc::clone(&metrics),
         };

@@ -88,6 +88,13 @@ impl AssignmentCache {
         self.store.get(&ObjectRef::new(rollout))
     }
 
+    /// Like [`Self::get`], but includes an offer that is not in the cache yet.
+    pub fn get_latest(&self, rollout: &str) -> Option<RolloutAssignment> {
+        let offered = self.offers.lock().get(rollout).cloned();
+        let cached = self.get(rollout)?;
+        Some(offered.filter(|offered| is_newer(offered, &cached)).unwrap_or_else(|| Arc::unwrap_or_clone(cached)))
+    }
+
     /// Offers an assignment that was just read or written, so that a rollback never waits for the watch (rule 62).
     pub fn offer(&self, assignment: &RolloutAssignment) {
         let name = assignment.name_any();

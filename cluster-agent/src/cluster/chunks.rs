@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::limits::{self, MIB};
+use super::response_cache::{self, Key};
 use super::{Error, call, call_mutation};
 
 /// The size of a chunk. It takes 1 MiB in a request.
@@ -92,6 +93,16 @@ impl ChunkStore {
         Ok(Head { name, object })
     }
 
+    /// Like [`Self::read_head`], but the head can come from the [`response_cache`]. Use this only for a head that no
+    /// other rollout's reconcile writes.
+    pub async fn read_own_head(&self, name: String) -> Result<Head, Error> {
+        let key = Key::Head(name.clone());
+        if let Some(object) = response_cache::recall(&key) {
+            return Ok(Head { name, object });
+        }
+        self.read_head(name).await.inspect(|head| response_cache::remember(key, &head.object))
+    }
+
     /// Reads the chunks of a head. Returns `None` if there are none, or if one is lost or corrupt.
     ///
     /// # Errors
@@ -121,6 +132,8 @@ impl ChunkStore {
     /// Replaces the `data` of the head and the `bytes` in its chunks, at most [`MAX_BYTES`], provided that the head is
     /// unchanged since it was read.
     pub async fn write(&self, head: &mut Head, mut data: BTreeMap<String, String>, bytes: &[u8]) -> Result<(), Error> {
+        let key = Key::Head(head.name.clone());
+        response_cache::forget(&key);
         let sha256 = digest(bytes);
         let mut stale = Vec::new();
         let mut index = head.index().filter(|index| index.sha256 == sha256);
@@ -147,6 +160,7 @@ impl ChunkStore {
             None => call(operation, self.0.create(&parameters, &object)).await?,
             Some(_) => call(operation, self.0.replace(&head.name, &parameters, &object)).await?,
         });
+        response_cache::remember(key, &head.object);
         if let Err(error) = self.delete_chunks(stale).await {
             tracing::warn!(config_map = head.name, %error, "failed to delete old chunks; the next write retries");
         }
@@ -155,6 +169,7 @@ impl ChunkStore {
 
     /// Deletes a head and its chunks. Does nothing if the head has been rewritten since it was read.
     pub async fn delete(&self, head: &Head) -> Result<(), Error> {
+        response_cache::forget(&Key::Head(head.name.clone()));
         let chunks = self.list_chunks(head).await?;
         if let Some(object) = &head.object {
             let uid = object.uid();

@@ -10,6 +10,7 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use super::discovery::Kind;
+use super::response_cache::{self, Key};
 pub use super::write_mode::WriteMode;
 use crate::cluster::{self, Error, call, watch_scopes};
 
@@ -39,16 +40,61 @@ fn to_json(mut object: DynamicObject) -> Value {
     value
 }
 
-/// Reads an object with a quorum read. Returns `None` if it does not exist, and for a Secret, which is never read.
+/// Reads an object. Returns `None` if it does not exist, and for a Secret, which is never read.
+///
+/// This is a quorum read, unless a pass that cannot write finds the object in the [`response_cache`].
 pub async fn read(client: &Client, object: &ObjectRef, kind: &Kind) -> Result<Option<Value>, Error> {
     if object.is_secret() {
         return Ok(None);
     }
-    let found = call("read an object", api(client, object, kind).get_opt(&object.name)).await;
-    let found = found.inspect_err(|_| watch_scopes::mark_unwatched())?;
-    let version = found.as_ref().and_then(|found| found.metadata.resource_version.as_deref());
+    let mut found = recall(object, kind);
+    if found.is_none() {
+        response_cache::forget(&cache_key(object));
+        let response = call("read an object", api(client, object, kind).get_opt(&object.name)).await;
+        let response = response.inspect_err(|_| watch_scopes::mark_unwatched())?;
+        found = response.map(to_json).inspect(|live| remember(object, live));
+    }
+    let version = found.as_ref().and_then(|live| live["metadata"]["resourceVersion"].as_str());
     watch_scopes::record_read(&kind.resource, &object.namespace, &object.name, version);
-    Ok(found.map(to_json))
+    Ok(found)
+}
+
+fn cache_key(object: &ObjectRef) -> Key {
+    Key::Object(format!("{} {object}", object.group()))
+}
+
+/// Returns the object as the previous pass has read or written it, if that is the version that the watch has last shown.
+fn recall(object: &ObjectRef, kind: &Kind) -> Option<Value> {
+    let live: Value = response_cache::recall(&cache_key(object))?;
+    let version = live["metadata"]["resourceVersion"].as_str()?;
+    let is_current = live["apiVersion"] == object.api_version
+        && watch_scopes::is_last_shown(&kind.resource, &object.namespace, &object.name, version);
+    is_current.then_some(live)
+}
+
+/// Keeps an object for the next pass, unless it has a status. A watch can be silent, so it never vouches for health.
+fn remember(object: &ObjectRef, live: &Value) {
+    if is_blank(&live["status"]) {
+        response_cache::remember(cache_key(object), live);
+    }
+}
+
+/// Returns true if a value has nothing but empty objects, like the status of a Service without a load balancer.
+fn is_blank(value: &Value) -> bool {
+    value.as_object().map_or_else(|| value.is_null(), |fields| fields.values().all(is_blank))
+}
+
+/// Sends a write or its dry run, and returns the resulting object.
+async fn write(
+    object: &ObjectRef,
+    mode: WriteMode,
+    request: impl Future<Output = Result<DynamicObject, Error>>,
+) -> Result<Value, Error> {
+    if mode.is_dry_run() {
+        return request.await.map(to_json);
+    }
+    response_cache::forget(&cache_key(object));
+    request.await.map(to_json).inspect(|written| remember(object, written))
 }
 
 /// Applies a [`body`] as this field manager and returns the resulting object. A Secret is only created if it is
@@ -68,9 +114,8 @@ pub async fn apply(
     let field_validation = Some(ValidationDirective::Strict);
     let parameters = PatchParams { force, dry_run: mode.is_dry_run(), field_validation, ..PatchParams::apply(manager) };
     let api = api(client, object, kind);
-    let applied =
-        cluster::call_mutation("apply an object", api.patch(&object.name, &parameters, &Patch::Apply(body))).await?;
-    Ok(to_json(applied))
+    let patch = Patch::Apply(body);
+    write(object, mode, cluster::call_mutation("apply an object", api.patch(&object.name, &parameters, &patch))).await
 }
 
 /// Creates an object from a [`body`] and returns the result. Unlike [`apply`], fails if the object exists,
@@ -154,8 +199,7 @@ pub async fn patch_object(
         PatchParams { dry_run: mode.is_dry_run(), field_manager: Some(manager.to_owned()), ..PatchParams::default() };
     let api = api(client, object, kind);
     let patched = api.patch(&object.name, &parameters, &patch);
-    let changed = cluster::call_mutation("patch an object", patched).await.map_err(map_patch_conflict)?;
-    Ok(Some(to_json(changed)))
+    write(object, mode, cluster::call_mutation("patch an object", patched)).await.map(Some).map_err(map_patch_conflict)
 }
 
 /// Converts a failed JSON patch to a conflict.
@@ -213,6 +257,7 @@ pub async fn delete_with(
     uid: &str,
     propagation: PropagationPolicy,
 ) -> Result<(), Error> {
+    response_cache::forget(&cache_key(object));
     let uid_precondition = Preconditions { uid: Some(uid.to_owned()), resource_version: None };
     let parameters = DeleteParams { propagation_policy: Some(propagation), ..DeleteParams::default() }
         .preconditions(uid_precondition);

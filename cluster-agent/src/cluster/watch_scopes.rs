@@ -69,6 +69,8 @@ struct Read {
     version: Option<u64>,
     /// False while the watch that was opened since has not shown the object.
     is_confirmed: bool,
+    /// The hash of the `resourceVersion` that the open watch has last shown.
+    shown: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -119,9 +121,9 @@ impl WatchRegistry {
     /// Stores a read. Returns false if there is no room for it.
     fn insert(&self, scope: &WatchScope, key: ReadKey, version: Option<u64>) -> bool {
         let mut scopes = self.scopes.lock();
-        let read = Read { version, is_confirmed: true };
+        let read = Read { version, is_confirmed: true, shown: None };
         if let Some(known) = scopes.get_mut(scope).and_then(|state| state.reads.get_mut(&key)) {
-            *known = read;
+            *known = Read { shown: known.shown, ..read };
             return true;
         }
         let total: usize = scopes.values().map(|state| state.reads.len()).sum();
@@ -180,6 +182,7 @@ impl WatchRegistry {
         let mut scopes = self.scopes.lock();
         for read in scopes.get_mut(scope).into_iter().flat_map(|state| state.reads.values_mut()) {
             read.is_confirmed = read.version.is_none();
+            read.shown = None;
         }
     }
 
@@ -192,7 +195,8 @@ impl WatchRegistry {
         for ((_, rollout), read) in state.reads.range_mut((name, Arc::from(""))..).take_while(|(key, _)| key.0 == name)
         {
             read.is_confirmed = true;
-            if read.version != version.map(hash) {
+            read.shown = version.map(hash);
+            if read.version != read.shown {
                 outdated.push(Arc::clone(rollout));
             }
         }
@@ -266,6 +270,16 @@ pub fn record_read(resource: &ApiResource, namespace: &str, name: &str, version:
             pass.coverage = Coverage::Unwatched;
         }
     });
+}
+
+/// Returns true if the current pass's rollout has read the object before, and a working watch has last shown this version.
+pub fn is_last_shown(resource: &ApiResource, namespace: &str, name: &str, version: &str) -> bool {
+    let shown = with_pass(|pass| {
+        let scopes = pass.registry.scopes.lock();
+        let state = scopes.get(&WatchScope::new(resource, namespace)).filter(|state| !state.is_broken)?;
+        state.reads.get(&(hash(name), Arc::clone(&pass.rollout)))?.shown
+    });
+    shown.flatten() == Some(hash(version))
 }
 
 /// Records that the result of the current pass can change without a watch event.
@@ -366,5 +380,23 @@ mod tests {
             coverage()
         };
         assert_eq!(registry.track("a", many_namespaces).await, Coverage::Unwatched);
+    }
+
+    #[tokio::test]
+    async fn rule_22_only_the_latest_event_of_the_open_watch_vouches_for_a_version() {
+        let registry = Arc::<WatchRegistry>::default();
+        let scope = WatchScope::new(&deployments(), "shop");
+        let vouches = async || registry.track("a", async { is_last_shown(&deployments(), "shop", "web", "1") }).await;
+        registry.track("a", async { record_read(&deployments(), "shop", "web", Some("1")) }).await;
+        assert!(!vouches().await);
+        for (version, expected) in [(Some("2"), false), (None, false), (Some("1"), true)] {
+            registry.observe(&scope, "web", version);
+            assert_eq!(vouches().await, expected, "{version:?}");
+        }
+        registry.reopen(&scope);
+        assert!(!vouches().await);
+        registry.observe(&scope, "web", Some("1"));
+        registry.mark_broken(&scope);
+        assert!(!vouches().await);
     }
 }

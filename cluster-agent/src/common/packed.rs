@@ -25,6 +25,11 @@ impl<T> PackedJson<T> {
         Self { compressed, json_len: json.len(), unpacked: PhantomData }
     }
 
+    /// Packs the JSON of a value, without copying the value. It must be plain data, whose serialization cannot fail.
+    pub fn of(value: &impl Serialize) -> Self {
+        Self::from_json(&serde_json::to_string(value).unwrap_or_default())
+    }
+
     /// Returns the compact JSON.
     pub fn json(&self) -> String {
         // Cannot fail: the bytes are the result of compressing text.

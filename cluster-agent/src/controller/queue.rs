@@ -20,7 +20,7 @@ const SLOW_RESYNC_INTERVAL: Duration = Duration::from_mins(1);
 const SETTLED_RANGE: (Duration, Duration) = (Duration::from_mins(5), Duration::from_mins(30));
 /// The interval that each assignment of the member adds, so that together they cost about one request per second.
 const SETTLED_INTERVAL_PER_NAME: Duration = Duration::from_secs(15);
-/// The minimum interval between reconciles of one assignment. It coalesces bursts of events and rate-limits fights with
+/// The minimum interval between reconciles of one spec. It coalesces bursts of events and rate-limits fights with
 /// another field manager.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 /// The debounce delay for object events. Events for an assignment's many objects arrive one by one, and each reconcile
@@ -86,6 +86,8 @@ struct Schedule {
     failures: BTreeMap<String, usize>,
     /// The earliest time at which each assignment may be reconciled again.
     not_before: BTreeMap<String, Instant>,
+    /// The running assignments whose spec has changed since their reconcile started.
+    replaced: BTreeSet<String>,
 }
 
 impl Schedule {
@@ -101,6 +103,15 @@ impl Schedule {
             self.due.insert(name.to_owned(), now);
         }
         has_capacity
+    }
+
+    /// Enqueues an assignment with a new spec, which does not wait for [`MIN_INTERVAL`].
+    fn enqueue_new_spec(&mut self, name: &str, now: Instant) -> bool {
+        self.not_before.remove(name);
+        if self.running.contains(name) {
+            self.replaced.insert(name.to_owned());
+        }
+        self.enqueue(name, now)
     }
 
     fn forget(&mut self, name: &str) {
@@ -126,6 +137,7 @@ impl Schedule {
 
     fn finish(&mut self, name: &str, requeue: Requeue, now: Instant, jitter: f64) {
         self.running.remove(name);
+        let is_replaced = self.replaced.remove(name);
         let failures = self.failures.get(name).copied().unwrap_or(0);
         let wait = match requeue {
             Requeue::Forget => {
@@ -149,7 +161,7 @@ impl Schedule {
         } else {
             self.failures.remove(name);
         }
-        let earliest = now + MIN_INTERVAL;
+        let earliest = if is_replaced { now } else { now + MIN_INTERVAL };
         self.not_before.insert(name.to_owned(), earliest);
         // An enqueue during the reconcile takes precedence.
         self.due.entry(name.to_owned()).and_modify(|due| *due = earliest.max(*due)).or_insert(now + wait);
@@ -169,6 +181,13 @@ impl WorkQueue {
     /// cache resync enqueues it.
     pub fn enqueue(&self, name: &str) -> bool {
         let has_capacity = self.schedule.lock().enqueue(name, Instant::now());
+        self.changed.notify_one();
+        has_capacity
+    }
+
+    /// Like [`Self::enqueue`], for an assignment whose spec has changed.
+    pub fn enqueue_new_spec(&self, name: &str) -> bool {
+        let has_capacity = self.schedule.lock().enqueue_new_spec(name, Instant::now());
         self.changed.notify_one();
         has_capacity
     }
@@ -253,6 +272,20 @@ mod tests {
         assert_eq!(schedule.next(now + MIN_INTERVAL, 2, priority), name("a"));
         schedule.finish("a", Requeue::Resync, now, 1.0);
         assert_eq!(schedule.next(now, 2, priority), NextItem::At(now + RESYNC_INTERVAL));
+    }
+
+    #[test]
+    fn new_spec_does_not_wait_for_the_minimum_interval() {
+        let mut schedule = Schedule::default();
+        let now = Instant::now();
+        for _ in 0..2 {
+            schedule.enqueue_new_spec("a", now);
+            assert_eq!(schedule.next(now, 2, priority), name("a"));
+            schedule.enqueue_new_spec("a", now);
+            schedule.finish("a", Requeue::Resync, now, 1.0);
+            assert_eq!(schedule.next(now, 2, priority), name("a"));
+            schedule.finish("a", Requeue::Resync, now, 1.0);
+        }
     }
 
     #[test]

@@ -7,6 +7,7 @@ pub mod deadline;
 pub mod pod_tracker;
 mod prepare;
 pub mod reported;
+mod reuse;
 pub mod slots;
 pub mod status;
 
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crds::{AGENT_MANAGER, Fence, Intent, ProblemReason, Report, ReportOutcome, RolloutAssignment};
+use futures::FutureExt as _;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use kube::{Api, ResourceExt as _};
 use parking_lot::Mutex;
@@ -26,6 +28,7 @@ use self::deadline::Deadlines;
 use self::pod_tracker::{MIN_LIST_INTERVAL, PodTracker};
 use self::prepare::Heads;
 use self::reported::ReportedRollouts;
+use self::reuse::{AssignmentVersion, choose_reuse};
 use self::slots::Slots;
 use crate::apply::errors::Error;
 use crate::apply::manifests::RolloutObjects;
@@ -34,9 +37,10 @@ use crate::apply::{Applier, SyncResult};
 use crate::cluster::assignment::{Assignment, BundledObjects, check_format};
 use crate::cluster::assignment_cache::{AssignmentCache, is_active};
 use crate::cluster::lease::LeaseWatch;
+use crate::cluster::response_cache::{self, Key, ResponseCache, Reuse};
 use crate::cluster::watch_scopes::{self, Coverage, WatchRegistry};
 use crate::cluster::workload::Workload;
-use crate::cluster::{self, call, limits};
+use crate::cluster::{self, call, limits, read_only};
 use crate::common::clock::now;
 use crate::common::logging::with_causes;
 use crate::common::metrics::Metrics;
@@ -56,7 +60,8 @@ const OBSERVATION_TTL: Duration = Duration::from_mins(10);
 /// The result of one reconcile pass.
 enum PassResult {
     Done(Requeue),
-    AssignmentChanged(Box<RolloutAssignment>),
+    /// The pass must be repeated with quorum reads, for this assignment.
+    Repeat(Box<RolloutAssignment>),
 }
 
 /// The live target of an assignment. It has a workload or objects, or neither if the live state is not needed.
@@ -98,6 +103,8 @@ pub struct Reconciler {
     pub pod_tracker: PodTracker,
     /// The objects that each rollout depends on.
     pub watch_registry: Arc<WatchRegistry>,
+    /// What the latest pass of each rollout has received.
+    pub responses: ResponseCache,
     /// The errors that keep the hub from getting any report.
     pub problems: Arc<Problems>,
     /// The agent's metrics.
@@ -127,16 +134,15 @@ impl Reconciler {
 
     async fn reconcile_latest(&self, rollout: &str, cached: &RolloutAssignment) -> Result<Requeue, Error> {
         let started = Instant::now();
-        // Each pass has its own scope, so that an error can still be reported after a pass has exceeded the limits.
-        let mut result = limits::hold_responses(self.reconcile_once(rollout, cached)).await;
+        let mut result = self.reconcile_in_scope(rollout, cached, self.choose_reuse(rollout, cached)).await;
         for _ in 1..MAX_PASSES {
-            let Ok(PassResult::AssignmentChanged(newer)) = &result else { break };
+            let Ok(PassResult::Repeat(newer)) = &result else { break };
             let newer = newer.clone();
-            result = limits::hold_responses(self.reconcile_once(rollout, &newer)).await;
+            result = self.reconcile_in_scope(rollout, &newer, Reuse::Nothing).await;
         }
         let result = match result {
             Ok(PassResult::Done(requeue)) => Ok(requeue),
-            Ok(PassResult::AssignmentChanged(_)) => Err(Error::AssignmentChanged(MAX_PASSES)),
+            Ok(PassResult::Repeat(_)) => Err(Error::AssignmentChanged(MAX_PASSES)),
             Err(error) => self.report_error(cached, error).await,
         };
         if matches!(result, Ok(Requeue::Forget)) {
@@ -145,6 +151,26 @@ impl Reconciler {
         let result_label = result.as_ref().map_or_else(Error::as_str, |_| "ok");
         self.metrics.record_reconcile(cached.spec.intent.as_str(), result_label, started.elapsed());
         result
+    }
+
+    fn choose_reuse(&self, rollout: &str, cached: &RolloutAssignment) -> Reuse {
+        match choose_reuse(cached, self.responses.peek(rollout, &Key::Assignment).as_ref()) {
+            // Only quorum reads can show that an update has missed its deadline.
+            Reuse::Reads if self.deadlines.has_expired(&Assignment::from_object(cached), Instant::now()) => {
+                Reuse::Nothing
+            }
+            reuse => reuse,
+        }
+    }
+
+    async fn reconcile_in_scope(
+        &self,
+        rollout: &str,
+        cached: &RolloutAssignment,
+        reuse: Reuse,
+    ) -> Result<PassResult, Error> {
+        // Each pass has its own scope, so that an error can still be reported after a pass has exceeded the limits.
+        self.responses.scope(rollout, reuse, limits::hold_responses(self.reconcile_once(rollout, cached, reuse))).await
     }
 
     /// Reports a persistent reconcile error to the hub, which has no other way to learn why the member is stalled. The
@@ -192,10 +218,16 @@ impl Reconciler {
         self.applier.drift_repairs.forget(rollout);
         self.applier.changes.forget(rollout);
         self.watch_registry.forget(rollout);
+        self.responses.forget(rollout);
     }
 
     /// Prepares and runs one reconcile pass.
-    async fn reconcile_once(&self, rollout: &str, cached: &RolloutAssignment) -> Result<PassResult, Error> {
+    async fn reconcile_once(
+        &self,
+        rollout: &str,
+        cached: &RolloutAssignment,
+        reuse: Reuse,
+    ) -> Result<PassResult, Error> {
         check_format(cached)?;
         // State is stored under the name in the spec, and forgotten under the object's name. If a user has edited the
         // former, a resync from the hub rewrites the assignment.
@@ -218,7 +250,20 @@ impl Reconciler {
             // A rollback must not wait for the download or the slot of the revision that it replaces.
             () = self.superseded(cached) => return Ok(PassResult::Done(Requeue::At(Instant::now()))),
         };
-        let pass = self.watch_registry.track(rollout, Box::pin(self.run_pass(rollout, cached, heads)));
+        // Without erasing the type, the proof that a reconcile is `Send` exceeds the compiler's recursion limit.
+        let pass = self.watch_registry.track(rollout, self.run_pass(cached, heads).boxed());
+        let pass = async {
+            if reuse != Reuse::Reads {
+                return pass.await;
+            }
+            let repeat = || Ok(PassResult::Repeat(Box::new(cached.clone())));
+            match read_only::scope(pass).await {
+                None => repeat(),
+                // The status was written for an assignment that has changed or is gone.
+                Some(Err(Error::Cluster(error))) if error.is_conflict() || error.is_not_found() => repeat(),
+                Some(result) => result,
+            }
+        };
         let Some(slot) = slot else { return pass.await };
         slot.run(pass).await
     }
@@ -228,7 +273,7 @@ impl Reconciler {
     /// The order matters (rule 15): read the workload, read the assignment with a quorum read, check the assignment's
     /// fence, then check the Lease. If a newer assignment or Lease holder changes the workload after these checks, this
     /// pod's write fails on the workload's `resourceVersion`.
-    async fn run_pass(&self, rollout: &str, cached: &RolloutAssignment, heads: Heads) -> Result<PassResult, Error> {
+    async fn run_pass(&self, cached: &RolloutAssignment, heads: Heads) -> Result<PassResult, Error> {
         let read_at = Instant::now();
         let mut live = LiveTarget { is_large: heads.is_large(), ..LiveTarget::default() };
         let bundled = match &heads.bundle {
@@ -251,9 +296,7 @@ impl Reconciler {
                 live.objects = Box::pin(self.applier.read_objects(&assignment, heads.state)).await?;
             }
         }
-        let found = call("read the assignment", self.assignments.get_opt(rollout)).await;
-        self.problems.record(ProblemReason::AssignmentReadFailed, &found);
-        let Some(current) = found? else {
+        let Some(current) = self.read_assignment(cached).await? else {
             // An earlier reconcile may have deleted the assignment without receiving the response.
             if cached.spec.intent == Intent::Withdraw && self.lease_watch.is_held() {
                 self.applier.delete_stored_state(&cached.spec, &live.objects).await;
@@ -263,7 +306,7 @@ impl Reconciler {
         check_format(&current)?;
         self.cache.offer(&current);
         if is_outdated(cached, &current) {
-            return Ok(PassResult::AssignmentChanged(Box::new(current)));
+            return Ok(PassResult::Repeat(Box::new(current)));
         }
         let mut assignment = Assignment::from_object(&current);
         // A workload that was read before the deadline may still have met it.
@@ -278,6 +321,17 @@ impl Reconciler {
             self.resync.request();
         }
         Box::pin(self.sync(&assignment, current, live)).await.map(PassResult::Done)
+    }
+
+    /// Reads the assignment with a quorum read. A pass that can only write the status needs none, because that write has
+    /// a precondition.
+    async fn read_assignment(&self, cached: &RolloutAssignment) -> Result<Option<RolloutAssignment>, Error> {
+        if read_only::is_active() && response_cache::recall::<AssignmentVersion>(&Key::Assignment).is_some() {
+            return Ok(Some(cached.clone()));
+        }
+        let found = call("read the assignment", self.assignments.get_opt(&cached.name_any())).await;
+        self.problems.record(ProblemReason::AssignmentReadFailed, &found);
+        Ok(found?.inspect(|current| response_cache::remember(Key::Assignment, &AssignmentVersion::of(current))))
     }
 
     /// Withdraws the assignment, or runs its next step and reports the result.
@@ -413,8 +467,10 @@ impl Reconciler {
         current.status = Some(status.clone());
         let parameters = PostParams { field_manager: Some(AGENT_MANAGER.to_owned()), ..PostParams::default() };
         // The `resourceVersion` precondition ensures that a sequence number is never reused.
-        let written = call("write the status", self.assignments.replace_status(&name, &parameters, &current)).await;
-        self.cache.offer(&self.record_update(written)?);
+        let write = call("write the status", self.assignments.replace_status(&name, &parameters, &current));
+        let written = self.record_update(read_only::exempt(write).await)?;
+        self.cache.offer(&written);
+        response_cache::remember(Key::Assignment, &AssignmentVersion::of(&written));
         self.applier.changes.forget(&name);
         if assignment.reported_outcome() != Some(status.outcome) {
             let outcome = status.outcome.as_str();

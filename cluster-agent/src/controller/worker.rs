@@ -29,6 +29,7 @@ const MAX_YIELD: Duration = Duration::from_secs(30);
 /// Runs the worker loop. Never returns. Dropping the future cancels the running reconciles.
 pub async fn run(cache: Arc<AssignmentCache>, queue: Arc<WorkQueue>, reconciler: Arc<Reconciler>) {
     reconciler.reported_rollouts.clear();
+    reconciler.responses.clear();
     queue.restart(|| cache.names());
     let mut running = JoinSet::new();
     let mut names: HashMap<Id, String> = HashMap::new();

@@ -2,7 +2,8 @@
 //!
 //! A [`Fence`] is the fencing token that orders assignments, and a mark ([`HighWaterMarks`]) is the highest fence seen
 //! for a target. The mark is stored first. The assignment is then written only if it has not changed since it was read.
-//! As a result, the highest fence wins regardless of crashes and delivery order.
+//! As a result, the highest fence wins regardless of crashes and delivery order. Both writes have preconditions, so the
+//! first attempt can start from what this process has last seen.
 
 pub mod fences;
 pub mod high_water_marks;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crds::{
-    AGENT_MANAGER, Fence, Intent, Report, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
+    AGENT_MANAGER, Binding, Fence, Intent, Report, ReportOutcome, RolloutAssignment, RolloutAssignmentSpec,
     RolloutAssignmentStatus,
 };
 use futures::future::join_all;
@@ -23,7 +24,7 @@ use kube::{Api, Client, ResourceExt as _};
 use tokio::sync::Mutex;
 use tracing::Instrument as _;
 
-use self::fences::FenceStore;
+use self::fences::{FenceStore, StoredMarks};
 use self::high_water_marks::{FenceCheck, HighWaterMarks};
 use crate::cluster::assignment::{Assignment, Target, apply_body, check_format, truncate_message};
 use crate::cluster::assignment_cache::AssignmentCache;
@@ -113,6 +114,13 @@ pub enum Error {
 /// The result for one assignment.
 pub type AcceptResult = Result<Acceptance, Error>;
 
+/// What the member has stored, as the basis of one attempt.
+struct LocalState {
+    marks: StoredMarks,
+    /// The local object for each assignment of the batch.
+    assignments: Vec<Result<Option<RolloutAssignment>, Error>>,
+}
+
 /// Accepts and stores the assignments of one member.
 pub struct Acceptor {
     member: String,
@@ -158,27 +166,20 @@ impl Acceptor {
     ///
     /// Fails if the cluster is the wrong one, or if the marks cannot be used.
     pub async fn accept_all(&self, batch: &[&RolloutAssignment], source: Source) -> Result<Vec<AcceptResult>, Error> {
-        // The webhook of every pod accepts assignments, whether or not the hub has admitted this cluster.
-        if batch.iter().any(|assignment| !assignment.spec.binding.cluster_id.is_empty()) {
-            let id = self.cluster_id.read().await?;
-            let mut bindings = batch.iter().map(|assignment| &assignment.spec.binding);
-            if let Some(other) = bindings.find(|binding| !binding.cluster_id.is_empty() && !binding.allows(&id)) {
-                return Err(cluster::Error::WrongCluster { expected: other.cluster_id.clone() }.into());
-            }
+        let _guard = self.write_lock.lock().await;
+        // Only quorum reads can refuse an assignment, and the full list must repair whatever the member has lost.
+        if source != Source::List
+            && let Some(state) = self.find_last_seen(batch)
+            && let Ok(outcomes) = self.try_accept(batch, source, state).await
+            && outcomes.iter().all(Result::is_ok)
+        {
+            return Ok(self.record_outcomes(outcomes, source));
         }
         let is_conflict = |error: &Error| matches!(error, Error::Cluster(error) if error.is_conflict());
-        let _guard = self.write_lock.lock().await;
         for attempt in 0..MAX_ATTEMPTS {
-            match self.try_accept(batch, source).await {
+            match self.try_accept(batch, source, self.read_state(batch).await?).await {
                 Ok(outcomes) if !outcomes.iter().any(|outcome| outcome.as_ref().is_err_and(is_conflict)) => {
-                    for outcome in &outcomes {
-                        if outcome.is_ok() {
-                            self.metrics.record_accepted(source.as_str());
-                        } else if matches!(outcome, Err(Error::Stale { .. })) {
-                            self.metrics.fences_rejected.inc();
-                        }
-                    }
-                    return Ok(outcomes);
+                    return Ok(self.record_outcomes(outcomes, source));
                 }
                 Err(error) if !is_conflict(&error) => return Err(error),
                 // The next attempt does not write what this one has stored.
@@ -187,6 +188,51 @@ impl Acceptor {
             tokio::time::sleep(backoff::backoff_delay(attempt, RETRY_DELAY.0, RETRY_DELAY.1, backoff::jitter())).await;
         }
         Err(Error::TooManyConflicts)
+    }
+
+    fn record_outcomes(&self, outcomes: Vec<AcceptResult>, source: Source) -> Vec<AcceptResult> {
+        for outcome in &outcomes {
+            if outcome.is_ok() {
+                self.metrics.record_accepted(source.as_str());
+            } else if matches!(outcome, Err(Error::Stale { .. })) {
+                self.metrics.fences_rejected.inc();
+            }
+        }
+        outcomes
+    }
+
+    /// Returns the last seen state, provided that each assignment is a duplicate, or needs both writes. Their
+    /// preconditions then fail if that state is stale.
+    fn find_last_seen(&self, batch: &[&RolloutAssignment]) -> Option<LocalState> {
+        let stored_marks = self.fences.last_seen()?;
+        let marks = stored_marks.marks.as_ref()?;
+        if find_other_binding(batch, self.cluster_id.last_seen()?).is_some() {
+            return None;
+        }
+        let mut assignments = Vec::new();
+        for RolloutAssignment { spec, .. } in batch {
+            self.check_member(spec).ok()?;
+            let current = self.cache.get_latest(&spec.rollout.name)?;
+            match marks.check_fence(spec, Some(current.spec.fence)) {
+                FenceCheck::Newer => {}
+                FenceCheck::Known if is_stored(spec, &current) => {}
+                FenceCheck::Known | FenceCheck::Stale { .. } => return None,
+            }
+            assignments.push(Ok(Some(current)));
+        }
+        Some(LocalState { marks: Arc::unwrap_or_clone(stored_marks), assignments })
+    }
+
+    async fn read_state(&self, batch: &[&RolloutAssignment]) -> Result<LocalState, Error> {
+        // The webhook of every pod accepts assignments, whether or not the hub has admitted this cluster.
+        if batch.iter().any(|assignment| !assignment.spec.binding.cluster_id.is_empty())
+            && let Some(other) = find_other_binding(batch, &self.cluster_id.read().await?)
+        {
+            return Err(cluster::Error::WrongCluster { expected: other.cluster_id.clone() }.into());
+        }
+        let marks = self.fences.read().await?;
+        let assignments = join_all(batch.iter().map(|assignment| self.read_assignment(&assignment.spec))).await;
+        Ok(LocalState { marks, assignments })
     }
 
     fn check_member(&self, spec: &RolloutAssignmentSpec) -> Result<(), Error> {
@@ -257,8 +303,13 @@ impl Acceptor {
         Ok(self.fences.read().await?.marks.is_some_and(|marks| marks.synced))
     }
 
-    async fn try_accept(&self, batch: &[&RolloutAssignment], source: Source) -> Result<Vec<AcceptResult>, Error> {
-        let stored_marks = self.fences.read().await?;
+    async fn try_accept(
+        &self,
+        batch: &[&RolloutAssignment],
+        source: Source,
+        state: LocalState,
+    ) -> Result<Vec<AcceptResult>, Error> {
+        let LocalState { marks: stored_marks, assignments: reads } = state;
         let mut marks = match &stored_marks.marks {
             Some(marks) if marks.synced || source == Source::List => marks.clone(),
             None if source == Source::List => HighWaterMarks::default(),
@@ -271,7 +322,6 @@ impl Acceptor {
         {
             return Err(Error::Unsynced);
         }
-        let reads = join_all(batch.iter().map(|assignment| self.read_assignment(&assignment.spec))).await;
         let mut writes = Vec::new();
         let mut is_raised = false;
         for (&assignment, read) in batch.iter().zip(reads) {
@@ -309,10 +359,8 @@ impl Acceptor {
     ) -> AcceptResult {
         let spec = &assignment.spec;
         current.iter().try_for_each(check_format).map_err(|error| Error::Rejected { message: with_causes(&error) })?;
-        let is_stored =
-            |current: &RolloutAssignment| current.spec == *spec && Assignment::from_object(current).is_intact;
         match &current {
-            Some(current) if is_stored(current) => {
+            Some(current) if is_stored(spec, current) => {
                 // The webhook of another pod may have stored it.
                 self.cache.offer(current);
                 Ok(Acceptance::Stored)
@@ -367,6 +415,16 @@ impl Acceptor {
         }
         Ok(Acceptance::Stored)
     }
+}
+
+fn is_stored(spec: &RolloutAssignmentSpec, current: &RolloutAssignment) -> bool {
+    current.spec == *spec && Assignment::from_object(current).is_intact
+}
+
+/// Returns the binding of an assignment that was made for another cluster than the one with this ID.
+fn find_other_binding<'a>(batch: &[&'a RolloutAssignment], id: &str) -> Option<&'a Binding> {
+    let mut bindings = batch.iter().map(|assignment| &*assignment.spec.binding);
+    bindings.find(|binding| !binding.cluster_id.is_empty() && !binding.allows(id))
 }
 
 /// Converts a failure to write the assignment. Only errors about the object itself are reported to the hub as

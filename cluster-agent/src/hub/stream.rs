@@ -104,7 +104,7 @@ impl AssignmentStream {
         let mut backoff = Backoff::hub();
         loop {
             index = self.hub.dialer.next_replica(index).await;
-            let Err(error) = self.consume(index, &mut backoff).await;
+            let Err(error) = Box::pin(self.consume(index, &mut backoff)).await;
             tracing::warn!(error = with_causes(&error), "assignment stream ended; reconnecting");
             if matches!(error, Error::Accept(_) | Error::Malformed(_) | Error::TooLong(_)) {
                 self.problems.fail(ProblemReason::AssignmentNotStored, with_causes(&error));

@@ -64,6 +64,7 @@ mod large_payloads;
 mod malicious_input;
 mod manifest_edge_cases;
 mod manifests;
+mod member_requests;
 mod metrics;
 mod monitoring;
 mod moved_objects;

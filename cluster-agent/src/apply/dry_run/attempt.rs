@@ -1,6 +1,6 @@
 //! Dry-run requests for a single object: applying over the live object, updating it, and creating it from scratch.
 
-use crds::{ObjectRef, short_sha256};
+use crds::{Intent, ObjectRef, short_sha256};
 use field_ownership::{Baseline, FieldSet};
 use serde_json::Value;
 
@@ -11,6 +11,7 @@ use crate::apply::{Applier, SyncContext};
 use crate::cluster;
 use crate::cluster::discovery::Kind;
 use crate::cluster::objects::{self, ApplyOptions, WriteMode};
+use crate::cluster::response_cache::{self, Key};
 
 impl Applier {
     /// Dry-runs an apply over the live object. Forces conflicts only if the real apply would.
@@ -20,12 +21,32 @@ impl Applier {
         target: &DesiredObject,
         kind: &Kind,
     ) -> Result<Value, cluster::Error> {
-        let body = dry_run_body(ctx, target);
-        let options = ApplyOptions { force: ctx.forces_conflicts(target), mode: WriteMode::DryRun };
-        objects::apply(&self.client, &target.object, kind, &body, &ctx.manager, options).await
+        self.dry_run_once(ctx, &target.object, kind, &dry_run_body(ctx, target), ctx.forces_conflicts(target)).await
     }
 
-    /// Like [`Self::dry_run_apply`], but always forces conflicts.
+    /// Dry-runs an apply, unless an observation has just done so successfully, on the same version of the live object.
+    async fn dry_run_once(
+        &self,
+        ctx: &SyncContext<'_>,
+        object: &ObjectRef,
+        kind: &Kind,
+        body: &Value,
+        force: bool,
+    ) -> Result<Value, cluster::Error> {
+        let version = ctx.live_objects.value(object).map(|mut live| live["metadata"]["resourceVersion"].take());
+        let key = Key::DryRun(short_sha256(&format!("{force} {version:?} {body}")));
+        if let Some(predicted) = response_cache::recall(&key) {
+            return Ok(predicted);
+        }
+        let options = ApplyOptions { force, mode: WriteMode::DryRun };
+        let predicted = objects::apply(&self.client, object, kind, body, &ctx.manager, options).await?;
+        if ctx.assignment.spec.intent == Intent::Observe {
+            response_cache::remember(key, &predicted);
+        }
+        Ok(predicted)
+    }
+
+    /// Like [`Self::dry_run_apply`], but always forces conflicts and always asks the API server.
     pub(in crate::apply) async fn dry_run_forced_apply(
         &self,
         ctx: &SyncContext<'_>,
@@ -130,8 +151,7 @@ impl Applier {
         if object.kind == "Service" {
             clear_allocated_addresses(&mut body, &ctx.live_objects.value(object).unwrap_or_default()["spec"]);
         }
-        let options = ApplyOptions { force: true, mode: WriteMode::DryRun };
-        match objects::apply(&self.client, &copy, kind, &body, &ctx.manager, options).await {
+        match self.dry_run_once(ctx, &copy, kind, &body, true).await {
             Ok(mut predicted_new) => {
                 if let Some((field, original)) = changed_field
                     && let Some(value) = predicted_new.pointer_mut(field)

@@ -111,6 +111,11 @@ impl StateStore {
         self.chunks.read_head(config_map_name(rollout)).await
     }
 
+    /// Reads the head of the rollout that is being reconciled, unless its previous pass has just done so.
+    pub async fn read_own_head(&self, rollout: &str) -> Result<Head, cluster::Error> {
+        self.chunks.read_own_head(config_map_name(rollout)).await
+    }
+
     /// Reads the state that a head contains or references. Fails if it is damaged.
     pub async fn load(&self, head: Head) -> Result<StoredState, cluster::Error> {
         let Some(object) = &head.object else { return Ok(StoredState { state: ManifestState::default(), head }) };

@@ -40,7 +40,7 @@ pub struct BundleStore {
 impl BundleStore {
     /// Returns the head of the requested bundle, after fetching and storing the bundle if necessary.
     pub async fn ensure(&self, request: &BundleRequest, slots: &Slots) -> Result<Head, Error> {
-        let mut head = self.read_head(&request.rollout).await?;
+        let mut head = self.chunks.read_own_head(head_name(&request.rollout)).await?;
         if !is_requested(&head, request) {
             let slot = slots.acquire(Lane::Download).await;
             let (mut data, bundle) = slot.run(self.download(request)).await?;
@@ -112,8 +112,12 @@ impl BundleStore {
     }
 
     async fn read_head(&self, rollout: &str) -> Result<Head, cluster::Error> {
-        self.chunks.read_head(format!("cluster-agent-bundle-{rollout}")).await
+        self.chunks.read_head(head_name(rollout)).await
     }
+}
+
+fn head_name(rollout: &str) -> String {
+    format!("cluster-agent-bundle-{rollout}")
 }
 
 /// Returns true if a stored bundle exceeds the limits of inline manifests.

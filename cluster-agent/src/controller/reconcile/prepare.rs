@@ -39,7 +39,7 @@ impl Reconciler {
         {
             bundle = Some(self.bundles.ensure(&request, &self.slots).await?);
         }
-        let state = self.applier.state_store.read_head(rollout).await?;
+        let state = self.applier.state_store.read_own_head(rollout).await?;
         let lane = match (intent, outcome) {
             (_, Some(ReportOutcome::Healthy | ReportOutcome::Reverted)) | (Intent::Withdraw, _) => Lane::Recheck,
             (Intent::Rollback, _) => Lane::Rollback,

@@ -149,7 +149,7 @@ impl Subscribers {
     }
 
     fn notify(&self, CacheChanges { changed, deleted, needs_resync }: CacheChanges, is_list_complete: bool) {
-        let dropped = changed.iter().filter(|name| !self.queue.enqueue(name)).count();
+        let dropped = changed.iter().filter(|name| !self.queue.enqueue_new_spec(name)).count();
         self.metrics.enqueues_dropped.inc_by(dropped as u64);
         for name in deleted {
             self.queue.forget(&name);
