@@ -185,7 +185,7 @@ impl FakeAgent {
                     }
                     AssignmentEvent::Ack => self.acknowledged.notify_waiters(),
                     AssignmentEvent::Confirmed => self.is_confirmed.store(true, Ordering::Relaxed),
-                    AssignmentEvent::Query(query) => self.answer_image_lookup(query).await?,
+                    AssignmentEvent::Query(query) => self.answer_query(query).await?,
                     AssignmentEvent::Synced => {}
                 }
             }
@@ -194,12 +194,18 @@ impl FakeAgent {
         Ok(())
     }
 
-    /// Names the images of a workload that no run has reached. A fake answers no other query.
-    async fn answer_image_lookup(&self, MemberQuery { id, queries, .. }: MemberQuery) -> Result<()> {
-        let [ProviderQuery::Images(workload)] = queries.as_slice() else { return Ok(()) };
-        let images = serde_json::to_string(&self.cluster.lock().images_of(&workload.name))?;
-        let results = vec![QueryResult::Finished(Verdict::Pass, images)];
-        // The leader asks again if the answer is lost.
+    /// Answers a query for the images of a workload, or that of a plan. A fake has no metrics and runs no checks.
+    async fn answer_query(&self, MemberQuery { id, queries, .. }: MemberQuery) -> Result<()> {
+        if Behavior::of(&self.behaviors.borrow(), &self.member).silent {
+            return Ok(());
+        }
+        let answer = match queries.as_slice() {
+            [ProviderQuery::Images(workload)] => serde_json::to_string(&self.cluster.lock().images_of(&workload.name))?,
+            [ProviderQuery::Payload(query)] => serde_json::to_string(&self.cluster.lock().check_payload(query))?,
+            _ => return Ok(()),
+        };
+        let results = vec![QueryResult::Finished(Verdict::Pass, answer)];
+        // The leader treats a lost answer as a timeout.
         let _ = self.post("/v1/samples", &MemberQueryResponse { member: self.member.clone(), id, results }).await;
         Ok(())
     }

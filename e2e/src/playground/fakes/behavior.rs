@@ -1,4 +1,4 @@
-//! `fakes.json`: which fakes are slow, failing or disconnected.
+//! `fakes.json`: which fakes are slow, failing, silent or disconnected.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,6 +18,7 @@ pub(super) type Behaviors = BTreeMap<String, Behavior>;
 /// How a fake behaves. By default, it is connected and every change is healthy immediately.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
+#[allow(clippy::struct_excessive_bools)] // Each flag is an independent fault.
 pub struct Behavior {
     /// Time until an update or a rollback is healthy, in milliseconds.
     pub delay_millis: u32,
@@ -25,6 +26,8 @@ pub struct Behavior {
     pub fail: bool,
     /// The agent closes its stream and sends no requests.
     pub disconnected: bool,
+    /// The agent carries out assignments, but answers no query.
+    pub silent: bool,
     /// Updates do not change the simulated traffic, so new workloads have none.
     pub frozen_traffic: bool,
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crds::{
-    ChangeKind, ChangeLog, ChangeOutcome, Intent, Report, ReportOutcome, Revision, RolloutAssignment,
-    RolloutAssignmentSpec, RolloutAssignmentStatus, Upload, WorkloadObservation, short_sha256,
+    ChangeKind, ChangeLog, ChangeOutcome, Intent, PayloadFinding, PayloadQuery, Report, ReportOutcome, Revision,
+    RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus, Upload, WorkloadObservation, short_sha256,
 };
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -255,6 +255,17 @@ impl FakeCluster {
         let known = self.workloads.values().find(|one| one.spec.workload.as_ref().is_some_and(|own| own.name == name));
         let initial = || [("app".to_owned(), samples::image(name, INITIAL_VERSION))].into();
         known.map_or_else(initial, |workload| workload.content.images.clone())
+    }
+
+    /// Answers the query of a plan. Every workload exists, and every manifest is allowed.
+    pub fn check_payload(&self, query: &PayloadQuery) -> PayloadFinding {
+        match query {
+            PayloadQuery::Manifests(_) => PayloadFinding::Allowed,
+            PayloadQuery::Images { object, .. } | PayloadQuery::Fields { object, .. } => {
+                let containers = self.images_of(&object.name).into_keys().collect();
+                PayloadFinding::Found { containers, release: None, conflict: None, obstacle: None }
+            }
+        }
     }
 
     pub fn pending_reports(&self, limit: usize) -> Vec<Report> {
