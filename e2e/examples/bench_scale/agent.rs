@@ -2,18 +2,22 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use crds::{Phase, WorkloadKind};
 use e2e::kubectl::Kubectl;
 use e2e::node::Isolation;
 use e2e::playground::Options;
 use e2e::playground::fakes::{INITIAL_VERSION, VERSION_LABEL};
 use e2e::playground::samples::{self, NAMESPACE};
+use futures::StreamExt as _;
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::Api;
+use kube::runtime::{WatchStreamExt as _, watcher};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::fleet::{Fleet, for_each_index};
-use crate::meter::print_row;
+use crate::meter::{format_median, print_row};
 use crate::options::Arguments;
 use crate::requests::Requests;
 use crate::rollouts::{payload, service_name};
@@ -24,6 +28,8 @@ const AGENT: &str = "member-1/agent";
 const ROLLOUTS_PER_NODE: usize = 20;
 /// The number of changes whose requests are averaged.
 const CHANGES: u32 = 3;
+/// The number of changes whose delay is measured.
+const DELAY_SAMPLES: usize = 7;
 /// How long after a success requests still count toward the change. Old pods terminate in that time.
 const AFTERMATH: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -40,6 +46,8 @@ pub async fn measure(arguments: &Arguments) -> Result<()> {
     };
     let fleet = Fleet::start(arguments.clone(), configure).await?;
     let kubectl = fleet.playground.member(MEMBER)?.kubectl();
+    // The proxy that counts requests would add to the delay.
+    fleet.supervise(time_first_change(&fleet)).await?;
     let requests = Requests::count(&fleet.playground, MEMBER).await?;
     fleet.supervise(change_three_objects(&fleet, &kubectl, &requests)).await?;
     fleet.supervise(roll_out(&fleet, &kubectl)).await?;
@@ -48,6 +56,38 @@ pub async fn measure(arguments: &Arguments) -> Result<()> {
     fleet.supervise(observe(&fleet, &kubectl)).await?;
     fleet.supervise(measure_idle(&fleet, &requests, "waiting for its turn")).await?;
     fleet.keep_if_requested().await;
+    Ok(())
+}
+
+/// Measures the time until a change of three objects has reached the Deployment, which is applied last.
+async fn time_first_change(fleet: &Fleet) -> Result<()> {
+    let (name, hub) = ("probe", fleet.playground.kubectl());
+    let deployments: Api<Deployment> = Api::namespaced(fleet.playground.member(MEMBER)?.client().await?, NAMESPACE);
+    let (mut from_start, mut from_exit) = (Vec::new(), Vec::new());
+    hub.apply_server_side(&fleet.build_rollout(name, three_objects(name, "v1")?, 0).to_string()).await?;
+    for sample in 0..DELAY_SAMPLES {
+        fleet.wait_for_phase(name, Phase::Succeeded).await?;
+        fleet.settle().await;
+        let rollout = fleet.build_rollout(name, three_objects(name, &format!("v1.{sample}"))?, 0).to_string();
+        let config = watcher::Config::default().fields(&format!("metadata.name={name}"));
+        let mut versions = std::pin::pin!(watcher(deployments.clone(), config).applied_objects());
+        let mut next_generation =
+            async || anyhow::Ok(versions.next().await.context("the watch has ended")??.metadata.generation);
+        let before = next_generation().await?;
+        let started = Instant::now();
+        let apply = async { hub.apply_server_side(&rollout).await.map(|_| started.elapsed().as_secs_f64()) };
+        let change = async {
+            while next_generation().await? == before {}
+            Ok(started.elapsed().as_secs_f64())
+        };
+        let (exited, changed) = tokio::try_join!(apply, change)?;
+        from_start.push(changed);
+        from_exit.push(changed - exited);
+    }
+    print_row("`kubectl apply` to the first member's change", format_median(&from_start).unwrap_or_default());
+    print_row("  from when kubectl has exited", format_median(&from_exit).unwrap_or_default());
+    fleet.wait_for_phase(name, Phase::Succeeded).await?;
+    hub.ok(&["delete", "csro", name]).await?;
     Ok(())
 }
 
@@ -68,19 +108,24 @@ async fn change_three_objects(fleet: &Fleet, kubectl: &Kubectl, requests: &Reque
 }
 
 async fn release_three_objects(fleet: &Fleet, version: &str) -> Result<()> {
-    let mut deployment: Value = crds::yaml::from_str(&samples::workload(WorkloadKind::Deployment, "web", version))?;
+    fleet.apply("web", three_objects("web", version)?, 0).await?;
+    fleet.wait_for_phase("web", Phase::Succeeded).await?;
+    sleep(AFTERMATH).await;
+    Ok(())
+}
+
+/// Returns the spec of a rollout, without a strategy.
+fn three_objects(name: &str, version: &str) -> Result<Value> {
+    let mut deployment: Value = crds::yaml::from_str(&samples::workload(WorkloadKind::Deployment, name, version))?;
     deployment["spec"]["replicas"] = json!(1);
-    let metadata = json!({"namespace": NAMESPACE, "name": "web", "annotations": {"example.com/version": version}});
-    let ports = json!({"selector": {"app": "web"}, "ports": [{"port": 80}]});
+    let metadata = json!({"namespace": NAMESPACE, "name": name, "annotations": {"example.com/version": version}});
+    let ports = json!({"selector": {"app": name}, "ports": [{"port": 80}]});
     let manifests = json!([
         {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"version": version}},
         {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": ports},
         deployment,
     ]);
-    fleet.apply("web", json!({"manifests": manifests, "targetClusters": [MEMBER]}), 0).await?;
-    fleet.wait_for_phase("web", Phase::Succeeded).await?;
-    sleep(AFTERMATH).await;
-    Ok(())
+    Ok(json!({"manifests": manifests, "targetClusters": [MEMBER]}))
 }
 
 /// Returns the number of requests that the API server has served to all its clients, and of those for Leases.

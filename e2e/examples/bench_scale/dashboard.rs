@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,10 +16,12 @@ use crate::browser::{Browser, Theme};
 use crate::fleet::Fleet;
 use crate::meter::print_row;
 
-/// Returns the milliseconds from the start of the navigation to the first frame in which a selector matches.
+/// Returns the milliseconds from the start of the navigation to the first frame in which a selector matches and no section
+/// is loading, and the text of the page.
 const FIRST_VIEW: &str = "const [selector, done] = arguments;
-    const frame = () => requestAnimationFrame(() =>
-        document.querySelector(selector) ? setTimeout(() => done(Math.round(performance.now()))) : frame());
+    const isReady = () => document.querySelector(selector) && !document.body.innerText.includes('Loading…');
+    const finish = () => done([Math.round(performance.now()), document.body.innerText]);
+    const frame = () => requestAnimationFrame(() => isReady() ? setTimeout(finish) : frame());
     frame();";
 /// Time for the browser to finish starting, or for the page to adapt to a new width.
 const BROWSER_DELAY: Duration = Duration::from_secs(2);
@@ -35,9 +37,7 @@ pub async fn measure(fleet: &Fleet) -> Result<()> {
         let _proxy = AbortOnDropHandle::new(tokio::spawn(proxy(listener, upstream.to_owned(), Arc::clone(&bytes))));
         let browser = Browser::open_with(fleet.playground.dir(), theme).await;
         sleep(BROWSER_DELAY).await;
-        browser.page.goto(&address).await?;
-        let millis = browser.page.execute_async(FIRST_VIEW, vec![json!(selector)]).await;
-        let millis = millis.with_context(|| format!("nothing on the page matches {selector}"))?;
+        let (millis, _) = load_page(&browser, &address, selector).await?;
         let kilobytes = bytes.load(Ordering::Relaxed) / 1000;
         let height = browser.run("return document.documentElement.scrollHeight;").await?;
         let value = format!("{millis}ms; {kilobytes} kB transferred; {height} pixels high");
@@ -56,6 +56,16 @@ pub async fn measure(fleet: &Fleet) -> Result<()> {
     }
     print_row("  controller", meter.read());
     Ok(())
+}
+
+/// Opens a page, and returns the milliseconds until its first view, and its text. Fails if it shows an error instead.
+pub async fn load_page(browser: &Browser, url: &str, selector: &str) -> Result<(f64, String)> {
+    browser.page.goto(url).await?;
+    let view = browser.page.execute_async(FIRST_VIEW, vec![json!(selector)]).await;
+    let view = view.with_context(|| format!("the page is still loading, or nothing on it matches {selector}"))?;
+    let (millis, text): (f64, String) = serde_json::from_value(view)?;
+    ensure!(!text.contains("Unable to load") && !text.contains("Failed to load"), "the page shows an error: {text}");
+    Ok((millis, text))
 }
 
 /// Counts the bytes that the dashboard sends. The browser's own count omits responses that are still streaming.

@@ -8,6 +8,8 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use crds::MemberCluster;
 use e2e::assets::{Assets, Tool};
+use e2e::binaries::ProductBinaries;
+use e2e::commit_build::CommitBuild;
 use e2e::harness::TestDir;
 use e2e::part::{Part, Readiness};
 use e2e::playground::fakes::{self, Behavior, Ledger};
@@ -53,6 +55,9 @@ impl Fleet {
             fakes: arguments.members.get(),
             controller_memory_limit: arguments.memory_limit.clone(),
             etcd_endpoints: etcd.iter().map(|etcd| etcd.url.clone()).collect(),
+            commit: find_prebuilt_charts(dir.path()).await?,
+            // No phase sends alerts, and the charts of earlier commits reject the playground's settings for them.
+            hub_values: [("alerts".to_owned(), json!({}))].into_iter().collect(),
             ..Options::new(dir.path(), 0, arguments.controllers)
         });
         let (members, store) = (options.fakes, if arguments.etcd { "etcd" } else { "embedded" });
@@ -180,6 +185,17 @@ impl Fleet {
     fn controller_pids(&self) -> Vec<u32> {
         self.playground.state().controllers.iter().filter_map(|controller| controller.pid).collect()
     }
+}
+
+/// Returns the binaries with the charts beside them, if there are any. A controller rejects the configuration of a later chart.
+async fn find_prebuilt_charts(logs: &Path) -> Result<Option<CommitBuild>> {
+    let Some(dir) = std::env::var_os("PROGRAMS") else { return Ok(None) };
+    let deploy = Path::new(&dir).join("deploy");
+    if !deploy.exists() {
+        return Ok(None);
+    }
+    eprintln!("Using the charts in {}", deploy.display());
+    Ok(Some(CommitBuild { binaries: ProductBinaries::ensure(logs, &Progress::stderr()).await?, deploy }))
 }
 
 /// Sends a request for each index below `count`, several at a time.

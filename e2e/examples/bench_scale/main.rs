@@ -12,6 +12,7 @@ mod browser;
 mod dashboard;
 mod fleet;
 mod gated;
+mod interfaces;
 mod meter;
 mod options;
 mod overload;
@@ -21,6 +22,8 @@ mod proxy;
 mod requests;
 mod resources;
 mod rollouts;
+#[path = "../../tests/clusters/common/routes.rs"]
+mod route_list;
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -77,6 +80,7 @@ impl Bench {
             let result = match phase {
                 Phase::Baseline => baseline::measure(&arguments, self.first_rollout).await,
                 Phase::Gated => gated::measure(&arguments).await,
+                Phase::Interfaces => Box::pin(interfaces::measure(&arguments)).await,
                 Phase::Agent => agent::measure(&arguments).await,
                 Phase::Analysis => analysis::measure(&arguments).await,
                 Phase::Overload => overload::measure(&arguments).await,
@@ -117,7 +121,7 @@ impl Bench {
             Phase::Latency => phases::probe_latency(fleet).await,
             Phase::Restart => phases::restart(fleet).await,
             Phase::Failover => phases::fail_over(fleet).await,
-            Phase::Baseline | Phase::Gated | Phase::Agent | Phase::Analysis | Phase::Overload => {
+            Phase::Baseline | Phase::Gated | Phase::Agent | Phase::Analysis | Phase::Overload | Phase::Interfaces => {
                 unreachable!("these phases start their own clusters")
             }
         }

@@ -10,6 +10,17 @@ pub fn print_row(label: &str, value: impl Display) {
     println!("{label:<46} {value}");
 }
 
+pub fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
+    let mut values = Vec::from_iter(values);
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied()
+}
+
+/// Formats times in seconds as their median, followed by all of them.
+pub fn format_median(seconds: &[f64]) -> Option<String> {
+    Some(format!("{:.3}s, median of {seconds:.3?}", median(seconds.iter().copied())?))
+}
+
 /// What a group of processes used. CPU time is their sum, and memory is that of the largest.
 #[derive(Clone, Copy, Default)]
 pub struct Usage {

@@ -55,6 +55,9 @@ pub struct Arguments {
     /// Number of rollouts in the agent phase.
     #[arg(long, default_value_t = 200)]
     pub agent_rollouts: usize,
+    /// Number of samples of each case in the interfaces phase. The controller allows only 5 test notifications in a row.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=5))]
+    pub samples: u8,
     /// After the phases of the first fleet, keep it running until Ctrl-C.
     #[arg(long)]
     pub keep: bool,
@@ -77,6 +80,7 @@ pub enum Phase {
     Analysis,
     Overload,
     Gated,
+    Interfaces,
 }
 
 impl Arguments {

@@ -8,7 +8,7 @@ use e2e::playground::fakes::INITIAL_VERSION;
 use futures::future::{try_join, try_join_all};
 
 use crate::fleet::Fleet;
-use crate::meter::{Meter, Usage, print_row};
+use crate::meter::{Meter, Usage, format_median, print_row};
 use crate::rollouts::{LONG_PAUSE, service_name};
 
 /// Number of samples of each latency.
@@ -111,10 +111,8 @@ async fn sample_latency(fleet: &Fleet, index: usize, to_abort: &str) -> Result<[
 
 fn print_latencies(load: &str, samples: &[[Duration; 2]]) {
     for (column, label) in ["one-cluster rollout", "abort"].into_iter().enumerate() {
-        let mut seconds: Vec<f64> = samples.iter().map(|sample| sample[column].as_secs_f64()).collect();
-        let all = format!("{seconds:.2?}");
-        seconds.sort_by(f64::total_cmp);
-        let value = seconds.get(seconds.len() / 2).map(|median| format!("{median:.2}s, median of {all}"));
+        let seconds: Vec<f64> = samples.iter().map(|sample| sample[column].as_secs_f64()).collect();
+        let value = format_median(&seconds);
         print_row(&format!("{label}, {load}"), value.as_deref().unwrap_or("not measured: the others finished first"));
     }
 }

@@ -8,15 +8,10 @@ use serde_json::json;
 
 use crate::fleet::Fleet;
 use crate::meter::print_row;
-use crate::rollouts::{GATE_PAUSE, LONG_PAUSE};
+use crate::rollouts::{GATE_PAUSE, LONG_PAUSE, strategy_name};
 
 /// The number of values of the fakes' label `region`.
 const REGIONS: usize = 9;
-
-/// Returns the name of the `RolloutStrategy` whose step has this pause, in seconds.
-pub fn strategy_name(pause: u32) -> String {
-    format!("pause-{pause}")
-}
 
 impl Fleet {
     /// Applies `--policies` policies, each with windows and required strategies. The first selects all members, and the

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use crds::{ActionKind, ClusterScopeRollout, Phase, RolloutAction};
+use crds::{ActionKind, ClusterScopeRollout, ClusterScopeRolloutStatus, Phase, Reason, RolloutAction};
 use e2e::playground::fakes::{self, VERSION_LABEL};
 use e2e::playground::samples::{self, NAMESPACE};
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
@@ -11,7 +11,6 @@ use kube::{Api, Resource};
 use serde_json::{Value, json};
 
 use crate::fleet::{Fleet, for_each_index};
-use crate::policies::strategy_name;
 
 /// The duration of an analysis that must pass, in seconds.
 pub const GATE_PAUSE: u32 = 60;
@@ -23,6 +22,11 @@ pub const SERVICE_PREFIX: &str = "service-";
 
 pub fn service_name(index: usize) -> String {
     format!("{SERVICE_PREFIX}{:03}", index + 1)
+}
+
+/// Returns the name of the `RolloutStrategy` whose step has this pause, in seconds.
+pub fn strategy_name(pause: u32) -> String {
+    format!("pause-{pause}")
 }
 
 /// Returns a spec with only a payload: an image, or `manifests` objects of about 1 kB.
@@ -41,6 +45,10 @@ pub fn payload(name: &str, version: &str, manifests: usize) -> Value {
     json!({"manifests": (0..manifests).map(object).collect::<Value>()})
 }
 
+fn build_object<K: Resource<DynamicType = ()>>(name: &str, spec: &Value) -> Value {
+    json!({"apiVersion": K::api_version(&()), "kind": K::kind(&()), "metadata": {"name": name}, "spec": spec})
+}
+
 impl Fleet {
     pub fn rollouts(&self) -> Api<ClusterScopeRollout> {
         Api::all(self.client.clone())
@@ -54,21 +62,29 @@ impl Fleet {
         })
     }
 
-    /// Applies a rollout with [`Self::strategy`]. It is inline, unless policies require a reference.
-    pub async fn apply(&self, name: &str, mut spec: Value, pause: u32) -> Result<()> {
+    /// Adds [`Self::strategy`] to a spec. It is inline, unless policies require a reference.
+    fn add_strategy(&self, mut spec: Value, pause: u32) -> Value {
         if self.arguments.policies == 0 {
             spec["rolloutStrategy"] = self.strategy(pause);
         } else {
             spec["strategyRef"] = json!({"name": strategy_name(pause)});
         }
-        self.apply_object::<ClusterScopeRollout>(name, spec).await
+        spec
+    }
+
+    /// Returns the manifest of a rollout with [`Self::strategy`].
+    pub fn build_rollout(&self, name: &str, spec: Value, pause: u32) -> Value {
+        build_object::<ClusterScopeRollout>(name, &self.add_strategy(spec, pause))
+    }
+
+    /// Applies a rollout with [`Self::strategy`].
+    pub async fn apply(&self, name: &str, spec: Value, pause: u32) -> Result<()> {
+        self.apply_object::<ClusterScopeRollout>(name, self.add_strategy(spec, pause)).await
     }
 
     pub async fn apply_object<K: Resource<DynamicType = ()>>(&self, name: &str, spec: Value) -> Result<()> {
-        let kind = ApiResource::erase::<K>(&());
-        let object =
-            json!({"apiVersion": kind.api_version, "kind": kind.kind, "metadata": {"name": name}, "spec": spec});
-        let api = Api::<DynamicObject>::all_with(self.client.clone(), &kind);
+        let object = build_object::<K>(name, &spec);
+        let api = Api::<DynamicObject>::all_with(self.client.clone(), &ApiResource::erase::<K>(&()));
         api.patch(name, &PatchParams::apply("bench-scale"), &Patch::Apply(object)).await?;
         Ok(())
     }
@@ -146,14 +162,29 @@ impl Fleet {
         Ok(())
     }
 
-    /// Returns whether the status shows a phase for the current spec and for the latest run that the fakes have seen.
+    pub async fn wait_for_reason(&self, name: &str, reason: Reason) -> Result<()> {
+        loop {
+            let status = self.read_current_status(name, &format!("wait with reason {reason}")).await?;
+            if status.and_then(|status| status.waiting_on).is_some_and(|waiting| waiting.reason == reason) {
+                return Ok(());
+            }
+            tokio::time::sleep(STATUS_POLL_INTERVAL).await;
+        }
+    }
+
     pub async fn has_phase(&self, name: &str, phase: Phase) -> Result<bool> {
+        let status = self.read_current_status(name, &format!("be {phase:?}")).await?;
+        Ok(status.is_some_and(|status| status.phase == Some(phase)))
+    }
+
+    /// Returns the status if it is for the current spec and for the latest run that the fakes have seen.
+    async fn read_current_status(&self, name: &str, goal: &str) -> Result<Option<ClusterScopeRolloutStatus>> {
         let object = self.rollouts().get(name).await?;
         let status = object.status.unwrap_or_default();
         let is_current = Some(status.observed_generation) == object.metadata.generation
             && self.ledger().latest_run(name).is_none_or(|run| run.rollout.run <= status.run);
-        let reason = status.waiting_on.map(|waiting| waiting.message).unwrap_or_default();
-        self.waiting_for.replace(format!("{name} to be {phase:?} (phase {:?}: {reason})", status.phase));
-        Ok(is_current && status.phase == Some(phase))
+        let reason = status.waiting_on.as_ref().map_or("", |waiting| &waiting.message);
+        self.waiting_for.replace(format!("{name} to {goal} (phase {:?}: {reason})", status.phase));
+        Ok(is_current.then_some(status))
     }
 }
