@@ -70,8 +70,11 @@ pub(super) fn check_pod_steps(spec: &Value, manifests: &[Manifest]) -> Result<Ve
     }
     let workloads: Vec<_> =
         manifests.iter().filter(|one| one.object().serves_requests() && one.hook().is_none()).collect();
-    let describe =
-        |workload: &&Manifest| Some(format!("{} {}", workload.object(), find_obstacle(workload, manifests)?));
+    // Each workload searches these, so the other objects must not be among them.
+    let is_related =
+        |one: &&Manifest| one.0["kind"] == "PersistentVolumeClaim" || find_scaled_stateful_set(&one.0).is_some();
+    let related: Vec<_> = manifests.iter().filter(is_related).collect();
+    let describe = |workload: &&Manifest| Some(format!("{} {}", workload.object(), find_obstacle(workload, &related)?));
     let obstacles: Vec<String> = workloads.iter().filter_map(describe).collect();
     if obstacles.len() == workloads.len() {
         let cause = obstacles.first().map_or("the payload has no Deployment or StatefulSet", String::as_str);
@@ -83,18 +86,18 @@ pub(super) fn check_pod_steps(spec: &Value, manifests: &[Manifest]) -> Result<Ve
         .collect())
 }
 
-fn find_obstacle(workload: &Manifest, manifests: &[Manifest]) -> Option<Obstacle> {
+fn find_obstacle(workload: &Manifest, related: &[&Manifest]) -> Option<Obstacle> {
     let object = workload.object();
     if let Err(obstacle) = check_workload(&object, &workload.0) {
         return Some(obstacle);
     }
     let scales_workload = |one: &&Manifest| find_scaled_stateful_set(&one.0).is_some_and(|set| set.is_same(&object));
-    if let Some(autoscaler) = manifests.iter().find(scales_workload) {
+    if let Some(autoscaler) = related.iter().copied().find(scales_workload) {
         return Some(Obstacle::Autoscaler(autoscaler.object().to_string()));
     }
     let volumes =
         workload.0["spec"]["template"]["spec"]["volumes"].as_array().filter(|_| object.kind == "Deployment")?;
-    let mut claims = manifests.iter().filter(|Manifest(claim)| {
+    let mut claims = related.iter().copied().filter(|Manifest(claim)| {
         claim["kind"] == "PersistentVolumeClaim"
             && claim["metadata"]["namespace"] == object.namespace
             && volumes.iter().any(|volume| volume["persistentVolumeClaim"]["claimName"] == claim["metadata"]["name"])
