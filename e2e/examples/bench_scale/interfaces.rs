@@ -81,7 +81,7 @@ async fn time_bulk_rollback(hub: &Hub) -> Result<()> {
     let count = hub.fleet.arguments.rollouts.get().min(BULK_ROLLOUTS);
     let names: Vec<String> = (0..count).map(service_name).collect();
     let label = format!("label csro {} batch=rollback", names.join(" "));
-    hub.fleet.playground.kubectl().ok(&Vec::from_iter(label.split(' '))).await?;
+    hub.fleet.playground.kubectl().ok(&label.split(' ').collect::<Vec<_>>()).await?;
     hub.fleet.settle().await;
     let sample = commands::run(hub, "rollback -l batch=rollback --yes --reason=benchmark --wait=100", 0).await?;
     for name in &names {

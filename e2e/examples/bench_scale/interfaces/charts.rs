@@ -46,7 +46,7 @@ pub async fn time(hub: &Hub, objects: usize) -> Result<Timings> {
     );
     let render = async |version: &str| {
         std::fs::write(dir.join("values.yaml"), format!("{{objects: {objects}, version: {version}}}"))?;
-        let text = fleet.playground.plugin().ok(&Vec::from_iter(format!("render {chart}").split(' '))).await?;
+        let text = fleet.playground.plugin().ok(&format!("render {chart}").split(' ').collect::<Vec<_>>()).await?;
         let mut rollout: Value = crds::yaml::from_str(&text)?;
         // The default strategy would take a minute for the first version.
         rollout["spec"]["rolloutStrategy"] = fleet.strategy(0);

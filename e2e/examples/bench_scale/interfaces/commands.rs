@@ -144,14 +144,14 @@ async fn time_releases(hub: &Hub, sample: u8, timings: &mut Timings) -> Result<(
 pub async fn run(hub: &Hub, line: &str, code: i32) -> Result<Sample> {
     hub.fleet.waiting_for.replace(format!("the command {line}"));
     let started = Instant::now();
-    let output = hub.fleet.playground.plugin().run(&Vec::from_iter(line.split(' '))).await?;
+    let output = hub.fleet.playground.plugin().run(&line.split(' ').collect::<Vec<_>>()).await?;
     ensure!(output.code == Some(code), "{line} exited with {:?}: {}{}", output.code, output.stderr, output.stdout);
     Ok(Sample::since(started, output.stdout.len()))
 }
 
 async fn run_until_first_line(hub: &Hub, line: &str) -> Result<Sample> {
     let started = Instant::now();
-    let (_child, first) = hub.fleet.playground.plugin().start(&Vec::from_iter(line.split(' '))).await?;
+    let (_child, first) = hub.fleet.playground.plugin().start(&line.split(' ').collect::<Vec<_>>()).await?;
     ensure!(!first.is_empty(), "{line} printed nothing");
     Ok(Sample::since(started, first.len()))
 }

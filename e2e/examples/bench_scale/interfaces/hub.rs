@@ -59,7 +59,7 @@ impl Hub {
         next["metadata"]["uid"] = json!(uid);
         kubectl.ok(&["-n", "default", "create", "serviceaccount", "admin"]).await?;
         let binding = "create clusterrolebinding benchmark --clusterrole=cluster-admin --serviceaccount=default:admin";
-        kubectl.ok(&Vec::from_iter(binding.split(' '))).await?;
+        kubectl.ok(&binding.split(' ').collect::<Vec<_>>()).await?;
         let token = kubectl.ok(&["-n", "default", "create", "token", "admin"]).await?;
         Ok(BTreeMap::from([
             ("{name}", ROLLOUT.to_owned()),
