@@ -27,6 +27,7 @@ pub mod registry;
 pub mod routes;
 pub mod shared;
 pub mod stack;
+pub mod team;
 
 use std::ops::Deref;
 use std::path::Path;

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::common::controllers;
 use crate::common::docs::Shell;
+use crate::common::team::{SHOP, Team};
 use crate::harmful_releases::service::{MEMBERS, Service};
 use crate::harmful_releases::{HANG, RELEASES};
 
@@ -55,7 +56,9 @@ async fn assert_agreement(playground: &Playground, name: &'static str, traffic: 
     service.wait_for_series(&format!("timestamp(up) > {}", decided_at + INTERVAL), 1).await;
 
     let controller = controllers::dashboard_url(playground);
-    let token = create_team_token(playground, name).await;
+    let team = Team { account: name, ..SHOP };
+    playground.kubectl().apply_server_side(&team.roles()).await.unwrap();
+    let token = team.token(playground).await;
     let shell = Shell::new(playground.dir(), &[playground.dir()]);
     for (source, token, flag) in [
         ("directly", "", format!("--prometheus {}", playground.prometheus().unwrap().url())),
@@ -72,18 +75,6 @@ async fn assert_agreement(playground: &Playground, name: &'static str, traffic: 
         let delay = replayed.decided_at.0.as_second() - decided_at;
         assert!(delay.abs() <= INTERVAL, "{source}: decided {delay}s after the live gate: {replayed:#?}");
     }
-}
-
-/// Returns the token of an account that has only the roles of `examples/rbac.yaml`.
-async fn create_team_token(playground: &Playground, account: &str) -> String {
-    let subject = format!("{{kind: ServiceAccount, namespace: default, name: {account}}}");
-    let roles = include_str!("../../../../examples/rbac.yaml")
-        .replace("{apiGroup: rbac.authorization.k8s.io, kind: Group, name: shop-developers}", &subject)
-        .replace("shop-", &format!("{account}-"));
-    let hub = playground.kubectl();
-    hub.apply_server_side(&roles).await.unwrap();
-    hub.ok(&["-n", "default", "create", "serviceaccount", account]).await.unwrap();
-    hub.ok(&["-n", "default", "create", "token", account]).await.unwrap()
 }
 
 /// Releases `v2` with the pause that a replay assumes, and returns the time at which the live gate reached the `verdict`.

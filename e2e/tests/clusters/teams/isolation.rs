@@ -8,43 +8,15 @@ use serde_json::{Value, json};
 
 use super::{assert_rejected, assert_succeeded, run_as};
 use crate::common::routes::list_routes;
+use crate::common::team::{SHOP, Team};
 use crate::common::{
     EAST, apply, assert_contains_all, controllers, delete_and_withdraw, eventually, kubectl_on, member_kubectl, shared,
     wait_for_output, wait_for_reason, wait_for_run,
 };
 
-const SHOP: Team = Team { namespace: "shop", rollout: "checkout", names: "checkout, cart" };
-const PAY: Team = Team { namespace: "pay", rollout: "billing", names: "billing" };
-
-#[derive(Clone, Copy)]
-struct Team {
-    namespace: &'static str,
-    /// The rollout that has objects only in `namespace`.
-    rollout: &'static str,
-    /// The names that the team's role lists.
-    names: &'static str,
-}
+const PAY: Team = Team { account: "pay-team", namespace: "pay", rollout: "billing", names: "billing" };
 
 impl Team {
-    /// Returns the example's roles, bound to a `ServiceAccount`, because only that has a token here.
-    fn roles(self) -> String {
-        let subject = "{kind: ServiceAccount, namespace: default, name: shop-team}";
-        let account = "---\n{apiVersion: v1, kind: ServiceAccount, metadata: {namespace: default, name: shop-team}}\n";
-        let roles = include_str!("../../../../examples/rbac.yaml")
-            .replace("{apiGroup: rbac.authorization.k8s.io, kind: Group, name: shop-developers}", subject)
-            .replace("checkout, cart", self.names);
-        (roles + account).replace("shop", self.namespace)
-    }
-
-    fn user(self) -> String {
-        format!("system:serviceaccount:default:{}-team", self.namespace)
-    }
-
-    async fn token(self, playground: &Playground) -> String {
-        let account = format!("{}-team", self.namespace);
-        playground.kubectl().ok(&["-n", "default", "create", "token", &account]).await.unwrap()
-    }
-
     async fn kubectl(self, playground: &Playground, command: &str, input: &str) -> Output {
         run_as(&playground.kubectl(), &self.user(), &command.split(' ').collect::<Vec<_>>(), input).await
     }
