@@ -30,7 +30,7 @@ impl StoredMarks {
     }
 }
 
-/// The latest marks that this process has read or written. They never go back to an earlier version.
+/// The latest marks that this process has read or written. An earlier version never replaces them.
 #[derive(Debug, Default)]
 struct LastSeen {
     stored: Option<Arc<StoredMarks>>,
