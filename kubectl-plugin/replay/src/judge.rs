@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crds::{MeasurementRound, QueryResult};
 use futures::future::try_join_all;
+use gate_query::Batcher;
 use parking_lot::Mutex;
 use prometheus_query::QueryFailure;
 use rollout_core::{
@@ -12,7 +13,7 @@ use rollout_core::{
 };
 
 use crate::coverage::{Limit, SampleQueries};
-use crate::measurer::{Batches, Measurer, PodNames, TimedQuery};
+use crate::measurer::{Measurer, PodNames, TimedQuery};
 use crate::members::{
     Member, REVERT_GRACE, build_schedule, limit_to_samples, list_unchanged, name_of, remove_ended, split_waves,
 };
@@ -58,7 +59,7 @@ pub(crate) struct Judge<'a> {
     pub workload: &'a Workload,
     /// The end of the period.
     pub until: Timestamp,
-    pub batches: Batches,
+    pub batcher: &'a Batcher,
     /// The first evidence with the instrumentation of the workload, which spares later releases the search.
     pub known: Mutex<Option<(Evidence, Instrumentation)>>,
 }
@@ -235,7 +236,7 @@ impl Judge<'_> {
     ) -> Measurer<'_> {
         Measurer::new(
             self.server,
-            gate.is_promql().then_some(&self.batches),
+            gate.is_promql().then_some(self.batcher),
             clusters.map(str::to_owned).collect(),
             pods,
         )

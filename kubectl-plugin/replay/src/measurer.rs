@@ -3,13 +3,11 @@
 //! The gate asks the same query for each cluster and every 30 seconds. One range query therefore answers it for many clusters and
 //! times. Each of its points is evaluated like an instant query, from the samples until then, and the gate gets it only at that time.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use crds::QueryResult;
 use futures::future::join_all;
-use gate_query::{BatchQuery, MAX_QUERY_BYTES, batch_size, read_output};
-use parking_lot::Mutex;
+use gate_query::{BatchQuery, Batcher, MAX_QUERY_BYTES, batch_size, read_output};
 use prometheus_query::{QueryFailure, QueryOutput, RangeSeries};
 use rollout_core::{MEMBER_MARK, Query, TimeDelta, Timestamp};
 
@@ -18,28 +16,8 @@ use crate::server::{Server, Times, may_be_too_big, round_down};
 use crate::signals::quote;
 use crate::workload::cluster_value;
 
-/// The most batched queries that are kept for one workload. A release needs about 30.
-const MAX_BATCHES: usize = 256;
 /// The longest time for which a query is answered in advance.
 const LONGEST_RANGE: TimeDelta = TimeDelta::from_mins(30);
-
-/// The batched queries of one workload, by their template and their clusters. Building one takes longer than running it.
-#[derive(Default)]
-pub(crate) struct Batches(Mutex<HashMap<BatchKey, Option<Arc<BatchQuery>>>>);
-
-type BatchKey = (String, Vec<String>);
-
-impl Batches {
-    fn get(&self, template: &str, clusters: &[String]) -> Option<Arc<BatchQuery>> {
-        let mut batches = self.0.lock();
-        if batches.len() >= MAX_BATCHES {
-            batches.clear();
-        }
-        let build =
-            || BatchQuery::build(template, &clusters.iter().map(String::as_str).collect::<Vec<_>>()).map(Arc::new);
-        batches.entry((template.to_owned(), clusters.to_vec())).or_insert_with(build).clone()
-    }
-}
 
 /// Replaces the pattern of a workload's pods with their names. Prometheus looks up a name, but tests a pattern against every pod
 /// that it has stored, which takes most of the time of a query.
@@ -72,14 +50,14 @@ struct Answer {
     /// By the value of the cluster label.
     series: BTreeMap<String, Result<Vec<RangeSeries>, QueryFailure>>,
     /// The batch that was sent, which knows the result of a cluster without series.
-    batch: Option<Arc<BatchQuery>>,
+    batch: Option<BatchQuery>,
 }
 
 /// Answers the queries about one workload in a short period.
 pub(crate) struct Measurer<'a> {
     server: &'a Server<'a>,
     /// `None` if the queries cannot be batched.
-    batches: Option<&'a Batches>,
+    batcher: Option<&'a Batcher>,
     /// The sorted values of the cluster label.
     clusters: Vec<String>,
     pods: PodNames,
@@ -90,12 +68,12 @@ pub(crate) struct Measurer<'a> {
 impl<'a> Measurer<'a> {
     pub fn new(
         server: &'a Server<'a>,
-        batches: Option<&'a Batches>,
+        batcher: Option<&'a Batcher>,
         mut clusters: Vec<String>,
         pods: PodNames,
     ) -> Self {
         clusters.sort();
-        Self { server, batches, clusters, pods, answers: BTreeMap::new() }
+        Self { server, batcher, clusters, pods, answers: BTreeMap::new() }
     }
 
     /// Returns the result of each query at its time.
@@ -159,8 +137,9 @@ impl<'a> Measurer<'a> {
         let mut answers = Vec::new();
         for clusters in self.clusters.chunks(batch_size(template, self.clusters.iter().map(String::as_str))) {
             let wanted: Vec<_> = clusters.iter().filter(|cluster| wanted.contains(&cluster.as_str())).collect();
-            let batches = self.batches.filter(|_| clusters.len() > 1 && !wanted.is_empty());
-            if let Some(batch) = batches.and_then(|batches| batches.get(template, clusters)) {
+            let batcher = self.batcher.filter(|_| clusters.len() > 1 && !wanted.is_empty());
+            let values: Vec<_> = clusters.iter().map(String::as_str).collect();
+            if let Some(batch) = batcher.and_then(|batcher| batcher.build(template, &values)) {
                 match self.server.query(&self.pods.apply(&batch.query), times).await {
                     Ok(series) => {
                         let mut parts = batch.split_by_member(series);
@@ -220,5 +199,5 @@ fn split(query: &Query) -> (&str, &str) {
     query
         .member_pattern
         .as_ref()
-        .map_or((query.sent_text(), ""), |pattern| (&pattern.marked, cluster_value(&pattern.value)))
+        .map_or((query.sent_text().as_str(), ""), |pattern| (pattern.marked.as_str(), cluster_value(&pattern.value)))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use gate_query::Batcher;
 use parking_lot::Mutex;
 use prometheus_query::QueryFailure;
 use rollout_core::PastGate;
@@ -12,7 +13,6 @@ use rollout_core::PastGate;
 use crate::advice::Advisor;
 use crate::error::Error;
 use crate::judge::{Extras, Judge, Outcome};
-use crate::measurer::Batches;
 use crate::options::{Options, Progress, Source, Task};
 use crate::releases::{FoundRelease, find_releases};
 use crate::report::{Advice, ReplayedRelease, Report, Verdict, WorkloadSummary};
@@ -36,6 +36,7 @@ struct Replay<'a> {
     server: &'a Server<'a>,
     options: &'a Options,
     gate: &'a PastGate,
+    batcher: &'a Batcher,
     progress: &'a (dyn Fn(Progress) + Sync),
 }
 
@@ -57,7 +58,7 @@ pub async fn replay(
     let server = Server::new(source, options.concurrency);
     let mut notes = describe_gate(&gate);
     let workloads = find_workloads(&server, options, &gate, progress, &mut notes).await?;
-    let replay = Replay { server: &server, options, gate: &gate, progress };
+    let replay = Replay { server: &server, options, gate: &gate, batcher: &Batcher::default(), progress };
     let (workloads, releases) = replay.run(&workloads).await.map_err(Error::Query)?;
     Ok(Report { workloads, releases, notes, queries: server.sent() })
 }
@@ -123,14 +124,7 @@ impl<'a> Replay<'a> {
 
     fn new_judge(&self, workload: &'a Workload) -> Judge<'a> {
         let Options { labels, until, .. } = self.options;
-        Judge {
-            server: self.server,
-            labels,
-            workload,
-            until: *until,
-            batches: Batches::default(),
-            known: Mutex::default(),
-        }
+        Judge { server: self.server, labels, workload, until: *until, batcher: self.batcher, known: Mutex::default() }
     }
 
     async fn judge_all(&self, one: &mut Replayed<'a>, on_judged: &(impl Fn() + Sync)) -> Result<(), QueryFailure> {

@@ -3,9 +3,11 @@
 //! The controller and the replay of past releases share this crate. It does no I/O.
 
 mod batch;
+mod literals;
 mod results;
+mod rewrite;
 mod syntax;
 
-pub use batch::{BatchQuery, MAX_QUERY_BYTES, batch_size};
+pub use batch::{BatchQuery, Batcher, MAX_QUERY_BYTES, batch_size};
 pub use results::read_output;
 pub use syntax::{check_syntax, validate_queries, validate_query};

@@ -49,11 +49,24 @@ pub fn check_syntax(query: &str) -> Result<(), String> {
 /// memory limit, so each is compiled here separately, with a limit.
 fn without_regexes(query: &str) -> Result<String, String> {
     // A selector needs at least one matcher that does not match the empty string.
-    replace_regexes(query, |regex| Ok(if matches_empty(regex)? { "\"\"" } else { "\"x\"" }.to_owned()))
+    replace_matcher_values(query, |value| match value {
+        MatcherValue::Regex(regex) => Ok(if matches_empty(regex)? { "\"\"" } else { "\"x\"" }.to_owned()),
+        MatcherValue::Text(text) => Ok(text.to_owned()),
+    })
 }
 
-/// Removes the comments of a query, and replaces the regular expression of each matcher, including its quotes.
-pub(crate) fn replace_regexes<E>(query: &str, mut replace: impl FnMut(&str) -> Result<String, E>) -> Result<String, E> {
+/// What a label is matched with, including its quotes.
+#[derive(Clone, Copy)]
+pub(crate) enum MatcherValue<'a> {
+    Regex(&'a str),
+    Text(&'a str),
+}
+
+/// Removes the comments of a query, and replaces the value of each matcher.
+pub(crate) fn replace_matcher_values<E>(
+    query: &str,
+    mut replace: impl FnMut(MatcherValue<'_>) -> Result<String, E>,
+) -> Result<String, E> {
     let mut rewritten = String::with_capacity(query.len());
     let mut rest = query;
     while let Some(at) = rest.find(['#', '"', '\'', '`']) {
@@ -68,7 +81,8 @@ pub(crate) fn replace_regexes<E>(query: &str, mut replace: impl FnMut(&str) -> R
         let is_regex = rewritten.trim_end().ends_with("=~") || rewritten.trim_end().ends_with("!~");
         match quoted {
             comment if comment.starts_with('#') => rewritten.push(' '),
-            regex if is_regex => rewritten.push_str(&replace(regex)?),
+            regex if is_regex => rewritten.push_str(&replace(MatcherValue::Regex(regex))?),
+            text if rewritten.trim_end().ends_with('=') => rewritten.push_str(&replace(MatcherValue::Text(text))?),
             string => rewritten.push_str(string),
         }
         rest = after;
