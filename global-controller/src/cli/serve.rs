@@ -1,6 +1,7 @@
 //! Starts the controller's servers and tasks and shuts them down gracefully.
 
 mod crd_install;
+mod listeners;
 pub(crate) mod reload;
 
 use std::net::IpAddr;
@@ -12,7 +13,7 @@ use anyhow::Context as _;
 use axum::{Router, middleware};
 use kube::Client;
 
-use mtls::{Identity, Role, Routes};
+use mtls::{Role, Routes};
 use tokio::net::TcpListener;
 use tokio::runtime::{self, Handle, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
@@ -22,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cache::{hub, mirror, resolution};
 use crate::cli::open_store;
-use crate::common::metrics::ListenerRejections;
 use crate::common::{event_queue, fault, logging};
 use crate::config::{Config, KubeconfigError, hub_client, hub_config};
 use crate::context::Context;
@@ -35,6 +35,7 @@ use crate::server::agent::rate_limit::WriteBudgets;
 use crate::server::auth::metrics::MetricsAuth;
 use crate::server::view::DashboardView;
 use crate::{server, status};
+use listeners::{ListenError, Listeners, Routers};
 use server_client::Secrets;
 
 /// Time allowed for tasks to stop. A request to the hub can take 10s.
@@ -61,15 +62,8 @@ pub enum Error {
     #[error("failed to set up the store")]
     Store(#[from] open_store::Error),
     /// An address is in use or unavailable.
-    #[error("failed to listen on {listener} address {address}")]
-    Listen {
-        /// The listener: "agent", "dashboard" or "operations".
-        listener: &'static str,
-        /// The address.
-        address: std::net::SocketAddr,
-        /// The underlying error.
-        source: std::io::Error,
-    },
+    #[error(transparent)]
+    Listen(#[from] ListenError),
     /// The operating system could not create threads.
     #[error("failed to start threads")]
     Threads(#[source] std::io::Error),
@@ -197,7 +191,7 @@ pub async fn serve(
     let agents =
         Routes { authenticated, anonymous: unauthenticated, replica_runtime: Some(runtimes.reserved.handle.clone()) };
     let routers = Routers { agents, dashboard, exposed, operations, reserved: runtimes.reserved.handle.clone() };
-    listeners.serve(&mut servers, &certificate.identity, routers, &metrics.rejections, &serving);
+    listeners.serve(&mut servers, &certificate.identity, routers, &metrics.rejections, &caches.hub, &serving);
     let epoch_store = HubEpochStore { client: kube_client.clone(), namespace: config.hub.namespace.clone() };
     let identity = Arc::clone(&certificate.identity);
     let agents = Arc::new(move |member: &str, valid_from| mtls::member_webhook_client(&identity, member, valid_from));
@@ -274,7 +268,7 @@ async fn serve_while_ca_is_lost(
 ) -> Result<(), Error> {
     ca_lost.notified().await;
     let address = config.listen.operations;
-    let listen_error = |source| Error::Listen { listener: "operations", address, source };
+    let listen_error = |source| Error::Listen(ListenError { listener: "operations", address, source });
     let listener = TcpListener::bind(address).await.map_err(listen_error)?;
     let metrics_auth = if config.operations_login { Some(MetricsAuth::new(hub_config(config)?)) } else { None };
     let routes = server::operations::lost_ca_router(Arc::clone(metrics), metrics_auth);
@@ -369,71 +363,6 @@ impl Drop for ReservedThreads {
             runtime.shutdown_background();
         }
     }
-}
-
-struct Listeners {
-    agents: TcpListener,
-    dashboard: TcpListener,
-    exposed: Option<TcpListener>,
-    operations: TcpListener,
-}
-
-impl Listeners {
-    async fn bind(config: &Config) -> Result<Self, Error> {
-        let bind = |listener, address| async move {
-            TcpListener::bind(address).await.map_err(|source| Error::Listen { listener, address, source })
-        };
-        let address = config.listen.agents;
-        Ok(Self {
-            agents: mtls::listen(address).map_err(|source| Error::Listen { listener: "agent", address, source })?,
-            dashboard: bind("dashboard", config.listen.dashboard).await?,
-            exposed: match config.listen.exposed {
-                Some(address) => Some(bind("dashboard", address).await?),
-                None => None,
-            },
-            operations: bind("operations", config.listen.operations).await?,
-        })
-    }
-
-    fn serve(
-        self,
-        servers: &mut JoinSet<Result<(), Box<dyn std::error::Error + Send + Sync>>>,
-        identity: &Arc<Identity>,
-        routers: Routers,
-        rejections: &ListenerRejections,
-        stop: &CancellationToken,
-    ) {
-        let Routers { agents: routes, dashboard, exposed, operations, reserved } = routers;
-        let ListenerRejections { agents, dashboard: dashboard_rejections, operations: operations_rejections } =
-            rejections.clone();
-        let operations_identity = Arc::clone(identity);
-        let identity = Arc::clone(identity);
-        let token = stop.clone();
-        servers.spawn(async move { Ok(mtls::serve_all(self.agents, &identity, routes, agents, token).await?) });
-        for (listener, routes) in [(self.dashboard, dashboard)].into_iter().chain(self.exposed.zip(Some(exposed))) {
-            let rejections = Arc::clone(&dashboard_rejections);
-            let token = stop.clone();
-            servers.spawn(async move { Ok(mtls::serve_plain(listener, routes, rejections, token).await?) });
-        }
-        let token = stop.clone();
-        let serving = async move {
-            // A listener is polled by the runtime that registered it, so register it again on the reserved one.
-            let listener = TcpListener::from_std(self.operations.into_std()?)?;
-            Ok(mtls::serve_plain_or_tls(listener, operations_identity, operations, operations_rejections, token)
-                .await?)
-        };
-        servers.spawn_on(serving, &reserved);
-    }
-}
-
-/// The routes of all listeners. `exposed` is an optional second dashboard listener that is not restricted to loopback.
-struct Routers {
-    agents: Routes,
-    dashboard: Router,
-    exposed: Router,
-    operations: Router,
-    /// The runtime that serves the operations listener.
-    reserved: Handle,
 }
 
 /// Returns the authenticated and unauthenticated routes of the agent listener. The unauthenticated routes enroll

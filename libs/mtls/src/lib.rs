@@ -36,5 +36,5 @@ pub use open_files::raise as raise_open_files;
 pub use peer::{MEMBER_ORGANIZATION, Peer, REMOTE_AGENT_ORGANIZATION, REPLICA_ORGANIZATION, Role};
 pub use plain::{mark_authenticated, serve_plain, serve_plain_or_tls};
 pub use rejections::{RejectionCounters, RejectionReason};
-pub use serve::{CloseConnection, Routes, listen, serve, serve_all};
+pub use serve::{CloseConnection, Routes, bind, listen, serve, serve_all};
 pub use source::Source;

@@ -103,12 +103,17 @@ impl ClientLimits {
     }
 }
 
-/// Binds a listener whose backlog fits a reconnecting fleet.
-pub fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
+/// Binds a socket, which refuses connections until it is passed to [`listen`].
+pub fn bind(address: SocketAddr) -> std::io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     // The connections of the previous process may still be in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
+    Ok(socket)
+}
+
+/// Starts to listen, with a backlog that fits a reconnecting fleet.
+pub fn listen(socket: TcpSocket) -> std::io::Result<TcpListener> {
     socket.listen(LISTEN_BACKLOG)
 }
 

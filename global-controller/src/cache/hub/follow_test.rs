@@ -156,3 +156,16 @@ async fn unreadable_object_alert_ends_when_relist_shows_object_fixed_or_deleted(
     hub.list::<RolloutAction>(PAGE_SIZE).await.unwrap();
     assert_eq!(alerted(), ["stays"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rule_38_new_leader_abandons_the_list_that_it_began_as_a_follower() {
+    let caches = unsynced_caches();
+    let (client, queries) = api_server(vec![Value::Null, page(&[member("new")], "")]);
+    let failures = Counter::default();
+    tokio::spawn(run(Arc::clone(&caches.hub), Arc::clone(&caches.incidents), client, Counter::clone(&failures)));
+    wait_until("the list", || queries.lock().unwrap().len() == 1).await;
+    assert!(!*caches.hub.has_tried_list.borrow());
+    caches.begin_term();
+    wait_until("the end of a list", || *caches.hub.has_tried_list.borrow()).await;
+    assert_eq!((members(&caches), failures.get()), (vec!["new".to_owned()], 0));
+}

@@ -18,6 +18,8 @@ pub(crate) struct SharedHub {
     pub hub_member_name: String,
     /// A counter that is incremented to request a relist of the hub.
     pub relist: watch::Sender<u64>,
+    /// Becomes true once the first list of the hub has succeeded or failed.
+    pub has_tried_list: watch::Sender<bool>,
     cache: RwLock<HubCache>,
     bus: Bus,
     streams: Arc<StreamWakers>,
@@ -25,7 +27,8 @@ pub(crate) struct SharedHub {
 
 impl SharedHub {
     pub fn new(hub_member_name: String, bus: Bus, streams: Arc<StreamWakers>) -> Self {
-        Self { hub_member_name, relist: watch::Sender::new(0), cache: RwLock::default(), bus, streams }
+        let has_tried_list = watch::Sender::new(false);
+        Self { hub_member_name, relist: watch::Sender::new(0), has_tried_list, cache: RwLock::default(), bus, streams }
     }
 
     /// Locks the cache for reading.

@@ -93,7 +93,13 @@ impl HubWatcher<'_> {
         let mut page_size = PAGE_SIZE;
         loop {
             relist.mark_unchanged();
-            let failure = match self.list_all(page_size).await {
+            let listed = tokio::select! {
+                listed = self.list_all(page_size) => listed,
+                // A list that began before this replica became the leader does not count (rule 38).
+                _ = relist.changed() => continue,
+            };
+            self.hub.has_tried_list.send_replace(true);
+            let failure = match listed {
                 Ok([rollouts, members, actions, templates, policies, strategies]) => {
                     page_size = PAGE_SIZE;
                     backoff = Backoff::new(BACKOFF.0, BACKOFF.1);
