@@ -1,13 +1,15 @@
 //! Writes the facts of gates to the store.
 
 use rollout_core::{Fact, FactKey};
-use store::{Op, Store, TermFence, TxnOutcome};
+use store::{MAX_TXN_BYTES, Op, Store, TermFence, TxnOutcome};
 
 use crate::cache::SharedMirror;
 use crate::common::{keys, records};
 
-/// Number of operations per transaction, which keeps facts with long queries within the store's size limit.
-const WRITE_BATCH_SIZE: usize = 50;
+/// The most operations in a transaction. Each transaction causes a decision, so a round of a hundred members has only one.
+const MAX_BATCH_SIZE: usize = 250;
+/// The size at which a transaction takes no further operation. A rollback may have to wait for it.
+const MAX_BATCH_BYTES: usize = MAX_TXN_BYTES / 4;
 
 /// The outcome of writing facts. `Fenced` means that another leader has taken over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,12 +39,13 @@ pub(super) async fn write_facts(
     uid: &str,
     operations: Vec<Op>,
 ) -> WriteOutcome {
-    for chunk in operations.chunks(WRITE_BATCH_SIZE) {
+    // The condition counts toward the store's limit.
+    for batch in split_into_batches(operations, MAX_BATCH_SIZE.min(store.max_operations() - 1)) {
         let revision =
             mirror.read().rollout(uid).filter(|stored| !stored.state.is_fully_deleted()).map(|one| one.plan_revision);
         let Some(revision) = revision else { return WriteOutcome::Written };
         let unchanged = records::unchanged(keys::plan(uid), revision);
-        match store.txn(Some(term_fence), vec![unchanged], chunk.to_vec()).await {
+        match store.txn(Some(term_fence), vec![unchanged], batch).await {
             Ok(TxnOutcome::Committed { revision }) => mirror.wait_for(revision).await,
             Ok(TxnOutcome::Fenced) => return WriteOutcome::Fenced,
             Ok(TxnOutcome::Conflict { .. }) => return WriteOutcome::Failed,
@@ -53,4 +56,37 @@ pub(super) async fn write_facts(
         }
     }
     WriteOutcome::Written
+}
+
+fn split_into_batches(operations: Vec<Op>, max_size: usize) -> Vec<Vec<Op>> {
+    let mut batches: Vec<Vec<Op>> = Vec::new();
+    let mut bytes = 0;
+    for operation in operations {
+        let size = records::op_size(&operation);
+        if let Some(batch) =
+            batches.last_mut().filter(|batch| batch.len() < max_size && bytes + size <= MAX_BATCH_BYTES)
+        {
+            batch.push(operation);
+            bytes += size;
+        } else {
+            batches.push(vec![operation]);
+            bytes = size;
+        }
+    }
+    batches
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_are_limited_by_count_and_by_size() {
+        let sizes = |count: usize, bytes: usize| {
+            let operations = vec![Op::Put { key: String::new(), value: vec![0; bytes].into() }; count];
+            split_into_batches(operations, 100).iter().map(Vec::len).collect::<Vec<_>>()
+        };
+        assert_eq!(sizes(201, 300), [100, 100, 1]);
+        assert_eq!(sizes(5, MAX_BATCH_BYTES / 2), [2, 2, 1]);
+    }
 }

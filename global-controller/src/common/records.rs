@@ -472,6 +472,14 @@ pub(crate) fn to_json(value: &[u8]) -> Cow<'_, [u8]> {
         .map_or(Cow::Borrowed(value), Cow::Owned)
 }
 
+/// Returns the bytes that an operation adds to a transaction.
+pub(crate) fn op_size(op: &Op) -> usize {
+    match op {
+        Op::Put { key, value } => key.len() + value.len(),
+        Op::Delete { key } => key.len(),
+    }
+}
+
 /// Returns the transaction precondition that a key is still at `revision`, or still absent.
 pub(crate) fn unchanged(key: String, revision: Option<u64>) -> Precondition {
     match revision {

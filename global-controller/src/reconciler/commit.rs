@@ -11,8 +11,8 @@ use tracing::Instrument as _;
 use crate::cache::{SharedHub, SharedMirror};
 use crate::common::metrics::Metrics;
 use crate::common::records::{
-    ClaimsRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, decision_record, decode, put, put_compressed,
-    unchanged,
+    ClaimsRecord, HeaderRecord, HubRecord, OutboxRecord, PlanRecord, decision_record, decode, op_size, put,
+    put_compressed, unchanged,
 };
 use crate::common::{bundles, fault, keys};
 use crate::status::history;
@@ -425,13 +425,6 @@ pub(super) async fn delete_expired_states(store: &Store, mirror: &SharedMirror, 
         if !matches!(store.txn(Some(term_fence), Vec::new(), batch.to_vec()).await, Ok(TxnOutcome::Committed { .. })) {
             return;
         }
-    }
-}
-
-pub(super) fn op_size(op: &Op) -> usize {
-    match op {
-        Op::Put { key, value } => key.len() + value.len(),
-        Op::Delete { key } => key.len(),
     }
 }
 

@@ -15,12 +15,12 @@ use rollout_core::{
 };
 use store::{MAX_TXN_BYTES, Op};
 
-use super::commit::{ARCHIVE_PAGE_SIZE, Commit, CommitOutcome, DELETE_BATCH_SIZE, Error, op_size};
+use super::commit::{ARCHIVE_PAGE_SIZE, Commit, CommitOutcome, DELETE_BATCH_SIZE, Error};
 use crate::cache::Snapshot;
 use crate::cache::mirror::{Mirror, build_assignment};
 use crate::cache::unreadable::find_name;
 use crate::common::keys::{self, Key};
-use crate::common::records::{HeaderRecord, PlanRecord, decision_record, put, put_compressed, unchanged};
+use crate::common::records::{HeaderRecord, PlanRecord, decision_record, op_size, put, put_compressed, unchanged};
 
 /// What allows a rebuild, which discards the unreadable records.
 #[derive(Clone, Copy)]
