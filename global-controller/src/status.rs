@@ -104,6 +104,11 @@ async fn wait_for_cache_sync(caches: &Caches) {
     }
 }
 
+/// Returns whether a rollout is on the hub without the finalizer, for which its first decision waits.
+fn lacks_finalizer(caches: &Caches, uid: &str) -> bool {
+    caches.hub.read().rollout_by_uid(uid).is_some_and(|rollout| !rollout.has_finalizer())
+}
+
 /// A finished write: the object, its size, and whether anything was written.
 type WriteResult = (ObjectKey, ObjectSize, anyhow::Result<bool>);
 
@@ -153,8 +158,10 @@ impl<'a> Publisher<'a> {
             Notification::affects_rollouts
         };
         // As a stream, the subscription keeps its debounce timer when a write finishes first.
-        let changes = futures::stream::unfold(self.caches.bus.subscribe(is_wanted), |mut changes| async move {
-            Some((changes.next(DEBOUNCE, None).await, changes))
+        let caches = self.caches;
+        let changes = futures::stream::unfold(caches.bus.subscribe(is_wanted), |mut changes| async move {
+            let is_urgent = |uid: &str| lane == Lane::Rollouts && lacks_finalizer(caches, uid);
+            Some((changes.next_unless_urgent(DEBOUNCE, is_urgent).await, changes))
         });
         let mut changes = std::pin::pin!(changes);
         let mut resync_at = Instant::now();
@@ -238,7 +245,7 @@ impl<'a> Publisher<'a> {
             return;
         }
         self.in_flight.insert(object.clone(), false);
-        let needs_finalizer = matches!(&object, ObjectKey::Rollout(uid) if self.caches.hub.read().rollout_by_uid(uid).is_some_and(|rollout| !rollout.has_finalizer()));
+        let needs_finalizer = matches!(&object, ObjectKey::Rollout(uid) if lacks_finalizer(self.caches, uid));
         let slots = if needs_finalizer && size == ObjectSize::Small { &self.finalizer_slots } else { &self.slots };
         let caches = self.caches;
         let metrics = self.metrics;

@@ -173,7 +173,8 @@ impl DirtySet {
             + self.dependencies.len()
     }
 
-    fn is_empty(&self) -> bool {
+    /// Returns whether nothing has changed.
+    pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 }
@@ -186,11 +187,8 @@ impl Subscription {
     /// Waits for a change or until `until`, collects further changes for `debounce`, and returns them all. Canceling the
     /// call loses no change.
     pub async fn next(&mut self, debounce: Duration, until: Option<Instant>) -> DirtySet {
-        while self.0.dirty.lock().is_empty() {
-            tokio::select! {
-                () = self.0.changed.notified() => {}
-                () = sleep_until(until) => return DirtySet::default(),
-            }
+        if !self.wait(until).await {
+            return DirtySet::default();
         }
         if debounce.is_zero() {
             tokio::task::consume_budget().await;
@@ -198,6 +196,25 @@ impl Subscription {
             tokio::time::sleep(debounce).await;
         }
         self.take_dirty()
+    }
+
+    /// Like [`Self::next`] without a time limit, but returns at once if a changed rollout `is_urgent`.
+    pub async fn next_unless_urgent(&mut self, debounce: Duration, is_urgent: impl Fn(&str) -> bool) -> DirtySet {
+        self.wait(None).await;
+        // `is_urgent` may lock a cache, whose writers lock the inbox.
+        let rollouts = self.0.dirty.lock().rollouts.clone();
+        self.next(if rollouts.iter().any(|uid| is_urgent(uid)) { Duration::ZERO } else { debounce }, None).await
+    }
+
+    /// Waits for a change. Returns false if there is none by `until`.
+    async fn wait(&self, until: Option<Instant>) -> bool {
+        while self.0.dirty.lock().is_empty() {
+            tokio::select! {
+                () = self.0.changed.notified() => {}
+                () = sleep_until(until) => return false,
+            }
+        }
+        true
     }
 
     /// Returns the pending changes without waiting.
