@@ -244,7 +244,9 @@ impl<'a> Driver<'a> {
             self.enqueue_affected(&dirty);
             let next = self.queue.pop(|uid, turn| committing.can_start(uid, turn));
             let is_missing = next.as_ref().is_some_and(|(uid, _)| self.caches.hub.read().rollout_by_uid(uid).is_none());
-            if dirty.everything || is_missing || self.queue.len() == 0 || members.is_outdated(self.tracker.members()) {
+            members.has_unchecked_changes |= !dirty.is_empty();
+            let is_last = self.queue.len() == 0 && members.has_unchecked_changes;
+            if dirty.everything || is_missing || is_last || members.is_outdated(self.tracker.members()) {
                 members = CheckedMembers::new(self.checked_member_facts().await);
             }
 

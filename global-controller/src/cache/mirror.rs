@@ -12,7 +12,7 @@ mod table;
 mod unreadable;
 
 use std::borrow::Borrow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crds::{AgentInfo, Report, Revision, RolloutAssignment, RolloutAssignmentSpec, RolloutAssignmentStatus};
 use rollout_core::{
@@ -123,7 +123,7 @@ pub(crate) struct Mirror {
     hub_assignments: BTreeSet<(String, String)>,
     reports: MemberTable<RolloutAssignmentStatus>,
     interner: RecordInterner,
-    members: BTreeMap<String, StoredMember>,
+    members: HashMap<String, StoredMember>,
     /// Members that hold assignments that the store never issued.
     members_ahead: BTreeMap<String, AheadRecord>,
     /// The latest enrollment of each enrolled member.
@@ -275,7 +275,7 @@ impl Mirror {
         self.members.get(name)
     }
 
-    /// Returns the names of all members that have stored records.
+    /// Returns the names of all members that have stored records, in any order.
     pub fn member_names(&self) -> impl Iterator<Item = &String> {
         self.members.keys()
     }

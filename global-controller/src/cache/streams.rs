@@ -1,6 +1,6 @@
 //! Wakes the agent streams on this replica. A change only wakes the streams of the affected member.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -17,7 +17,7 @@ pub(crate) struct StreamWakers {
 
 #[derive(Debug, Default)]
 struct OpenStreams {
-    by_member: BTreeMap<String, watch::Sender<()>>,
+    by_member: HashMap<String, watch::Sender<()>>,
     /// The map size at which members without a stream are evicted. It is reset to twice the remaining size, so the
     /// total cost stays linear when a whole fleet connects at once.
     sweep_at: usize,

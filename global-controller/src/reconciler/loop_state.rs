@@ -45,12 +45,14 @@ impl CommittingRollouts {
 /// The member facts as of the last check for a hub restore.
 pub(super) struct CheckedMembers {
     pub facts: MemberMap<MemberInfo>,
+    /// Whether a notification has arrived since.
+    pub has_unchecked_changes: bool,
     checked_at: Instant,
 }
 
 impl CheckedMembers {
     pub fn new(facts: MemberMap<MemberInfo>) -> Self {
-        Self { facts, checked_at: Instant::now() }
+        Self { facts, has_unchecked_changes: false, checked_at: Instant::now() }
     }
 
     /// Returns whether the check is too old, or a member has changed since.

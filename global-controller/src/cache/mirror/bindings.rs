@@ -1,6 +1,6 @@
 //! The members' bindings, indexed by cluster ID so that finding a duplicate does not scan the fleet.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 use crate::cache::bus::Notification;
 use crate::common::records::{BindingRecord, ObservedCluster};
@@ -8,8 +8,8 @@ use crate::common::records::{BindingRecord, ObservedCluster};
 /// The bindings and observed clusters of all members.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Bindings {
-    records: BTreeMap<String, BindingRecord>,
-    observed_clusters: BTreeMap<String, ObservedCluster>,
+    records: HashMap<String, BindingRecord>,
+    observed_clusters: HashMap<String, ObservedCluster>,
     /// (cluster ID, member) of every binding.
     by_cluster_id: BTreeSet<(String, String)>,
     /// (original, duplicate) of every duplicate.
@@ -25,7 +25,7 @@ impl Bindings {
         self.observed_clusters.get(member)
     }
 
-    /// Returns the names of all members with a binding or an observed cluster. A name can occur twice.
+    /// Returns the names of all members with a binding or an observed cluster, in any order. A name can occur twice.
     pub fn members(&self) -> impl Iterator<Item = &String> {
         self.records.keys().chain(self.observed_clusters.keys())
     }

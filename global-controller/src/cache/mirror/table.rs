@@ -1,6 +1,6 @@
 //! Records that exist once per member and rollout, held once and indexed by both.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use crds::{AssignedRollout, CopyOnWrite};
@@ -25,14 +25,14 @@ impl<V> Row<V> {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct MemberTable<V> {
     /// Each member's rows, sorted by rollout name.
-    by_member: BTreeMap<String, Vec<Row<V>>>,
+    by_member: HashMap<String, Vec<Row<V>>>,
     /// The values by rollout UID and member, the form that decisions need.
     by_rollout: BTreeMap<String, MemberMap<V>>,
 }
 
 impl<V> Default for MemberTable<V> {
     fn default() -> Self {
-        Self { by_member: BTreeMap::new(), by_rollout: BTreeMap::new() }
+        Self { by_member: HashMap::new(), by_rollout: BTreeMap::new() }
     }
 }
 
@@ -50,7 +50,7 @@ impl<V> MemberTable<V> {
         self.by_rollout.get(uid).cloned().unwrap_or_default()
     }
 
-    /// Iterates over all keys, as (member, rollout name).
+    /// Iterates over all keys, as (member, rollout name), in any order.
     pub fn keys(&self) -> impl Iterator<Item = (&String, &String)> {
         self.by_member.iter().flat_map(|(member, rows)| rows.iter().map(move |row| (member, &row.rollout.name)))
     }
