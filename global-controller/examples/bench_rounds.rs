@@ -77,7 +77,7 @@ fn main() {
 
 async fn measure((sources, metrics): &(Sources, QueryMetrics), members: usize, batched: bool) -> Cost {
     let member_pattern = |template: &str, member: usize| MemberPattern {
-        marked: template.replace('$', MEMBER_MARK),
+        marked: template.replace('$', MEMBER_MARK).into(),
         value: exporter::member_name(member),
     };
     let query = |template: &str, member: usize| Query {
@@ -85,7 +85,7 @@ async fn measure((sources, metrics): &(Sources, QueryMetrics), members: usize, b
         check: None,
         count: None,
         wants_labels: false,
-        text: template.replace('$', &exporter::member_name(member)),
+        text: template.replace('$', &exporter::member_name(member)).into(),
         member_pattern: batched.then(|| member_pattern(template, member)),
     };
     let queries: Vec<Query> =

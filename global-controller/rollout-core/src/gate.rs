@@ -43,10 +43,13 @@ pub use metric::{AnalysisSchedule, BuiltIn, MEAN_DURATION, Metric, MetricSource,
 pub use queries::conventions::{BuiltInQueries, Instrumentation};
 pub use queries::discovery::{Search, SearchQuery};
 pub use queries::labels::{PodLabels, SourceLabels, quote_label, select_metric};
+pub use queries::parts::MEMBER_MARK;
 pub use queries::pod_names::{PodOwner, pod_name_pattern};
+pub use queries::query::{MemberPattern, Query, QueryTarget, RequestCount};
 pub use queries::ranges::QueryRanges;
 pub(crate) use queries::template::MAX_WORKLOADS;
-pub use queries::template::{MEMBER_MARK, MemberPattern, Query, QueryTarget, RequestCount, Template, TemplateError};
+pub use queries::template::{Template, TemplateError};
+pub use queries::text::QueryText;
 pub use requests::Requests;
 pub use rule::Rule;
 pub use settings::{DefaultRate, GateDefaults, GateSettings};

@@ -17,7 +17,6 @@ use crds::{GateMode, RollbackMode, Verdict};
 
 use crate::analysis::assess::failure::Failure;
 use crate::analysis::assess::hold::Hold;
-use crate::analysis::assess::pause::Outcome;
 use crate::analysis::assess::report::GateReport;
 use crate::analysis::describe::hold::describe_hold;
 use crate::analysis::describe::report::{describe_failure, describe_pause, describe_step_delay, find_alert_remedy};
@@ -275,14 +274,12 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     members::check_preflights(view)?;
     may_enter_stage(run, state, inputs)?;
     // These results precede the timer, so that a failure in the first minute of a long pause is not shown as a pause.
-    let pause = match gate.outcome() {
-        Outcome::Failed(failure) => return Err(failure_reason(run, failure)),
-        Outcome::InPause(pause) if pause.needs_retry => {
-            return Err(WaitingOn::CheckInconclusive { text: describe_pause(pause) });
-        }
-        Outcome::InPause(pause) => Some(pause),
-        Outcome::NoPause => None,
-    };
+    if let Some(failure) = gate.failure() {
+        return Err(failure_reason(run, failure));
+    }
+    if let Some(pause) = gate.inconclusive_check() {
+        return Err(WaitingOn::CheckInconclusive { text: describe_pause(pause) });
+    }
     // These read many records, so they wait for the end of the wave.
     if view.count(Category::Applying) + view.count(Category::Ready) == 0 {
         check_hold(gate.hold_after_wave())?;
@@ -299,7 +296,7 @@ pub(crate) fn may_end_phase(view: RunView<'_>) -> Result<(), WaitingOn> {
     if let Some(delay) = gate.step_delay() {
         return Err(WaitingOn::Gate { verdict: None, text: describe_step_delay(&delay), is_hold: false, remedy: None });
     }
-    match pause {
+    match gate.pause() {
         Some(pause) if !pause.passes() => {
             let blocked = WaitingOn::for_policies(run, &gate.blocked_jobs(), &state.members, inputs);
             let blocked = blocked.map(|waiting| waiting.with_queued_hotfix(run, state, inputs));

@@ -424,7 +424,7 @@ impl Wave {
             PlannedMetric {
                 name: metric.name.clone(),
                 member: own.clone().find_map(|request| request.probe()?.key.member.as_ref()).map(ToString::to_string),
-                queries: own.flat_map(|request| &request.queries).map(|query| query.text.clone()).collect(),
+                queries: own.flat_map(|request| &request.queries).map(|query| query.text.to_string()).collect(),
                 condition: describe_criteria(&metric.rule)
                     + if metric.is_implied && metric.rule.is_success_rate() {
                         ", if the workload has requests"

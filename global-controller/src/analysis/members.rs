@@ -38,7 +38,9 @@ impl AgentQueries<'_> {
         for (index, (member, query)) in queries.iter().enumerate() {
             let source = match query.check {
                 Some(_) => index,
-                None => *first_copies.entry((*member, query.sent_text(), query.count.is_some())).or_insert(index),
+                None => {
+                    *first_copies.entry((*member, query.sent_text().as_str(), query.count.is_some())).or_insert(index)
+                }
             };
             sources.push(source);
             if source != index {
@@ -138,9 +140,9 @@ fn to_agent_query(query: &Query, agent: Option<&AgentInfo>) -> Result<ProviderQu
     match (&query.check, agent.map(|agent| agent.has_prometheus)) {
         (Some(check), _) => Ok(ProviderQuery::Check(check.clone())),
         (None, Some(true)) => Ok(match &query.count {
-            Some(count) => ProviderQuery::Requests { by_outcome: count.by_outcome.clone() },
-            None if query.wants_labels => ProviderQuery::Labels { labels_of: query.text.clone() },
-            None => ProviderQuery::Metric(query.text.clone()),
+            Some(count) => ProviderQuery::Requests { by_outcome: count.by_outcome.to_string() },
+            None if query.wants_labels => ProviderQuery::Labels { labels_of: query.text.to_string() },
+            None => ProviderQuery::Metric(query.text.to_string()),
         }),
         (None, Some(false)) => Err("the agent has no --prometheus-url"),
         (None, None) => Err("the agent reports no Prometheus"),

@@ -9,13 +9,12 @@ mod client;
 pub(super) mod queries;
 pub(super) mod sources;
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 
 use analysis_provider::Provider;
 use crds::QueryResult;
 use futures::future::BoxFuture;
 use gate_query::read_output;
-use prometheus_query::QueryOutput;
 
 use queries::{SourceQuery, run_queries};
 use sources::Sources;
@@ -29,16 +28,22 @@ impl<'q> Provider<SourceQuery<'q>> for Sources {
     }
 
     fn start_all<'a>(&'a self, queries: &'a [SourceQuery<'q>]) -> BoxFuture<'a, Vec<QueryResult>> {
-        fn key<'a>(one: &SourceQuery<'a>) -> (&'a str, i64, &'a str) {
-            (one.source, one.at_millis, one.query.sent_text())
-        }
         // The preflights of all members contain the same fleet-wide queries, which are sent once. So is the query
         // that `good`, `total` and `successful` share.
-        let distinct: BTreeMap<_, SourceQuery<'_>> = queries.iter().map(|one| (key(one), *one)).collect();
+        let mut distinct = Vec::new();
+        let mut positions = HashMap::new();
+        let mut find_position = |one: &'a SourceQuery<'q>| {
+            *positions.entry((one.source, one.at_millis, one.query.sent_text().key())).or_insert_with(|| {
+                distinct.push(*one);
+                distinct.len() - 1
+            })
+        };
+        let positions: Vec<usize> = queries.iter().map(&mut find_position).collect();
         Box::pin(async move {
-            let outputs = run_queries(self, &distinct.values().copied().collect::<Vec<_>>()).await;
-            let by_key: BTreeMap<_, QueryOutput> = distinct.into_keys().zip(outputs).collect();
-            queries.iter().filter_map(|one| Some(read_output(one.query, one.source, by_key.get(&key(one))?))).collect()
+            let outputs = run_queries(self, &distinct).await;
+            let read =
+                |(one, at): (&SourceQuery<'_>, usize)| Some(read_output(one.query, one.source, outputs.get(at)?));
+            queries.iter().zip(positions).filter_map(read).collect()
         })
     }
 }

@@ -128,7 +128,7 @@ async fn rule_82_median_duration_ignores_a_spike_and_minutes_without_requests() 
     let mean = evaluate_window(&sources, &queries.duration, "600s", "StatefulSet", "shop").await;
     let median = evaluate_window(
         &sources,
-        &Instrumentation::most_common(None).quantile_query(MeasuredFrom::Hub, 0.5),
+        &Instrumentation::most_common(None).queries(MeasuredFrom::Hub).median_duration,
         "600s",
         "StatefulSet",
         "shop",
@@ -332,13 +332,16 @@ async fn evaluate_window(sources: &Sources, template: &Template, window: &str, k
         pod_name_pattern(&MeasuredWorkload { kind: kind.into(), namespace: "a".into(), name: name.into() }).unwrap();
     let text = template.as_str().replace("{{namespace}}", "a").replace("{{window}}", window).replace("{{pods}}", &pods);
     let queries = ["east", "west"].map(|cluster| Query {
-        text: text.replace("{{cluster}}", cluster),
-        member_pattern: Some(MemberPattern { marked: text.replace("{{cluster}}", MEMBER_MARK), value: cluster.into() }),
+        text: text.replace("{{cluster}}", cluster).into(),
+        member_pattern: Some(MemberPattern {
+            marked: text.replace("{{cluster}}", MEMBER_MARK).into(),
+            value: cluster.into(),
+        }),
         ..Query::default()
     });
     let single = values(&run_query(sources, &queries[0].text).await);
     // Without their own text, the queries succeed only as a batch.
-    let queries = queries.map(|query| Query { text: String::new(), ..query });
+    let queries = queries.map(|query| Query { text: String::new().into(), ..query });
     let at_millis = i64::try_from(END).unwrap() * 1000 + 250;
     let batched = run_queries(
         sources,

@@ -170,7 +170,7 @@ fn render_samples(instrumentations: &[(String, Instrumentation)]) -> String {
 pub fn render(template: &Template, cluster: &str, namespace: &str, pods: &str) -> Query {
     let substitute = |template: &Template, cluster: &str| {
         let text = template.as_str().replace("{{cluster}}", cluster).replace("{{namespace}}", namespace);
-        text.replace("{{window}}", "120s").replace("{{pods}}", pods)
+        text.replace("{{window}}", "120s").replace("{{pods}}", pods).into()
     };
     let sent = template.count().map_or(template, |count| &count.by_outcome);
     Query {

@@ -34,13 +34,13 @@ const QUERIES: [&str; 18] = [
 ];
 
 fn query(template: &str, member: usize) -> Query {
-    let pattern = MemberPattern { marked: template.replace('$', MEMBER_MARK), value: member_name(member) };
+    let pattern = MemberPattern { marked: template.replace('$', MEMBER_MARK).into(), value: member_name(member) };
     Query {
         target: rollout_core::QueryTarget::default(),
         check: None,
         count: None,
         wants_labels: false,
-        text: template.replace('$', &member_name(member)),
+        text: template.replace('$', &member_name(member)).into(),
         member_pattern: Some(pattern),
     }
 }

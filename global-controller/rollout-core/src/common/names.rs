@@ -3,10 +3,10 @@
 use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Deref;
-use std::sync::Arc;
 
 use persistent_map::Map;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 /// Defines a name that compares, hashes, prints and serializes like its text. The text is not validated.
 macro_rules! define_name {
@@ -94,8 +94,8 @@ macro_rules! define_name {
 }
 
 define_name! {
-    /// The name of a member cluster. Clones share the text.
-    MemberName(Arc<str>)
+    /// The name of a member cluster. A short one is stored inline, so that a lookup follows one pointer less.
+    MemberName(SmolStr)
 }
 
 define_name! {

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use crds::CheckSpec;
 use serde::{Deserialize, Serialize};
 
-use super::queries::template::{PlaceholderValues, UnresolvedPlaceholder};
+use super::queries::parts::PlaceholderValues;
+use super::queries::template::UnresolvedPlaceholder;
 use crate::gate::{Template, TemplateError};
 
 /// The ways to write a literal `{{`: as in a Go template, and the same inside JSON text.
@@ -61,20 +62,22 @@ impl CheckTemplate {
     /// Substitutes the placeholders for a measurement at `at_seconds` since the Unix epoch.
     pub(crate) fn render(
         &self,
-        values: PlaceholderValues<'_>,
+        mut values: PlaceholderValues,
         at_seconds: i64,
     ) -> Result<CheckSpec, UnresolvedPlaceholder> {
         // Values are inserted into JSON, URLs and scripts without escaping. Only an object name can have other characters
         // than a label value.
-        let is_safe = |text: &&str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte));
-        let [namespace, workload] =
-            [values.namespace, values.workload].map(|text| Some(text).filter(is_safe).unwrap_or_default());
-        let values = PlaceholderValues { namespace, workload, ..values };
+        for text in [&mut values.namespace, &mut values.workload] {
+            if !text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte)) {
+                text.clear();
+            }
+        }
+        let values = &Arc::new(values);
         self.placeholders.render(values)?;
         let value_of = |name: &str| match WINDOW_BOUNDS.iter().position(|bound| *bound == name) {
             Some(0) => (at_seconds - values.window_seconds.max(1)).to_string(),
             Some(_) => at_seconds.to_string(),
-            None => Template::builtin(&["{{", name, "}}"].concat()).render(values).unwrap_or_default().text,
+            None => Template::builtin(&["{{", name, "}}"].concat()).render(values).unwrap_or_default().text.to_string(),
         };
         let mut spec = CheckSpec::clone(&self.spec);
         for text in spec.templated_fields() {

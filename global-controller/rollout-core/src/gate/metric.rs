@@ -7,10 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::baseline::{BASELINE_SECONDS, Discovery};
 use super::queries::conventions::{
-    BuiltInQueries, Instrumentation, MEAN_SECONDS, cluster_data_end, quantile_of_means, slowdown_of,
+    BuiltInQueries, Instrumentation, MEAN_SECONDS, Quantile, cluster_data_end, quantile_of_means, slowdown_of,
 };
 use super::queries::discovery::SearchQuery;
-use super::queries::template::{QueryTarget, Template};
+use super::queries::query::QueryTarget;
+use super::queries::template::Template;
 use super::rule::Rule;
 use crate::common::TimeDelta;
 
@@ -143,11 +144,13 @@ impl Metric {
     }
 
     /// Returns the query for a quantile of a duration's two-minute means that ended within the window.
-    pub(crate) fn quantile_template(&self, discovery: Discovery, share: f64) -> Option<Template> {
+    pub(crate) fn quantile_template(&self, discovery: Discovery, quantile: Quantile) -> Option<Cow<'static, Template>> {
         let Rule::Duration { query, .. } = &self.rule else { return None };
-        Some(match self.instrumentation(discovery) {
-            Some(found) => found.quantile_query(self.measured_from(), share),
-            None => quantile_of_means(&query.over_seconds(MEAN_SECONDS), share),
+        let built_in = self.instrumentation(discovery).map(|found| found.queries(self.measured_from()));
+        Some(match (built_in, quantile) {
+            (Some(queries), Quantile::LowerQuartile) => Cow::Borrowed(&queries.usual_duration),
+            (Some(queries), Quantile::Median) => Cow::Borrowed(&queries.median_duration),
+            (None, _) => Cow::Owned(quantile_of_means(&query.over_seconds(MEAN_SECONDS), quantile)),
         })
     }
 

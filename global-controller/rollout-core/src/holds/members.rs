@@ -14,8 +14,7 @@ use crate::analysis::probe::late_members::list_lacking_baselines;
 use crate::common::{Diagnosis, MemberName, ShortList, Timestamp, format};
 use crate::model::stability::Instability;
 use crate::model::{Inputs, MemberPhase, Rollout, Run};
-use crate::planning::claims::ClaimAvailability;
-use crate::planning::selection::select_members;
+use crate::planning::claims::find_contested;
 use crate::progress::category::{Category, describe_unhealthy, progress_deadline};
 use crate::progress::pod_canary::find_canary_obstacle;
 use crate::progress::reports::{MemberProblem, member_problem, rollback_problems};
@@ -412,7 +411,6 @@ pub(crate) fn no_members(view: RunView<'_>, rollout: &Rollout) -> WaitingOn {
 
 /// Checks for selected members that other rollouts have claimed.
 pub(crate) fn check_claims(rollout: &Rollout, inputs: &Inputs) -> Result<(), WaitingOn> {
-    let members = select_members(rollout, &inputs.members).members;
-    let holders = ClaimAvailability::of(rollout, &members, &inputs.claims).contested;
+    let holders = find_contested(rollout, inputs);
     if holders.is_empty() { Ok(()) } else { Err(WaitingOn::Conflicted { holders }) }
 }

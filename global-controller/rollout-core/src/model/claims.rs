@@ -41,6 +41,14 @@ impl Claims {
         targets.iter().all(|target| self.holder(member, target).is_some_and(|claim| claim.uid == uid))
     }
 
+    /// Returns whether another rollout holds or reserves any object of the rollout `uid`, in any member.
+    pub(crate) fn has_rivals(&self, uid: &str) -> bool {
+        let has_rival = |table: &ClaimTable| {
+            table.groups().into_iter().any(|(claims, _)| claims.values().any(|claim| claim.uid != uid))
+        };
+        has_rival(&self.held) || has_rival(&self.reserved)
+    }
+
     /// Returns the claim on an object in a member, if any.
     pub fn holder(&self, member: &MemberName, target: &Target) -> Option<&Claim> {
         self.held.get(member)?.get(target)

@@ -1,13 +1,16 @@
 //! Resolves the placeholders of a run's queries. A missing value is an error, never an empty string (rule 25).
 
+use std::sync::Arc;
+
 use crds::{
     CLUSTER_PLACEHOLDER, Check, CheckOperation, Content, MeasuredWorkload, ObjectRef, Payload, PodGroup, short_sha256,
 };
 
 use crate::common::{Diagnosis, MemberName};
 use crate::gate::baseline::Discovery;
+use crate::gate::queries::parts::PlaceholderValues;
 use crate::gate::queries::pod_names::pod_group_pattern;
-use crate::gate::queries::template::{PlaceholderValues, UnresolvedPlaceholder};
+use crate::gate::queries::template::UnresolvedPlaceholder;
 use crate::gate::{GateId, MAX_WORKLOADS, Metric, Query, Rule, Template, pod_name_pattern};
 use crate::model::{Inputs, MemberRecord, Run};
 
@@ -83,7 +86,6 @@ impl Run {
             Some((measured, group)) => pod_group_pattern(measured, group),
             None => measured.and_then(pod_name_pattern),
         };
-        let pods = &pod_pattern.unwrap_or_default();
         let (namespace, workload) = match measured {
             Some(measured) => (measured.namespace.as_str(), measured.name.as_str()),
             None => queried_workload(&self.payload, self.measured_variant(member, inputs)),
@@ -91,16 +93,26 @@ impl Run {
         // If each member has its own object on the hub, the object's name contains a placeholder. For example,
         // `checkout-{{cluster}}` becomes `checkout-prod-us` in the query for member prod-us.
         let workload = match member {
-            Some(member) => &workload.replace(CLUSTER_PLACEHOLDER, member),
-            None if workload.contains(CLUSTER_PLACEHOLDER) => "",
-            None => workload,
+            _ if !workload.contains(CLUSTER_PLACEHOLDER) => workload.to_owned(),
+            Some(member) => workload.replace(CLUSTER_PLACEHOLDER, member),
+            None => String::new(),
         };
         // Only a template that does not select a member is rendered without one.
         let cluster = &member.cloned().unwrap_or_default();
-        let revision = self.revision.as_str();
-        let labels = inputs.labels_of(cluster);
         let source = inputs.gates.labels_of(metric);
-        let values = PlaceholderValues { cluster, namespace, workload, pods, revision, labels, source, window_seconds };
+        let of_check = if let Rule::Check { check } = &metric.rule { Some(check.placeholders()) } else { None };
+        let all_templates = templates.iter().copied().chain(of_check);
+        let keys = all_templates.flat_map(Template::label_keys).chain(&source.cluster_value_from);
+        let values = PlaceholderValues {
+            cluster: cluster.clone(),
+            namespace: namespace.to_owned(),
+            workload,
+            pods: pod_pattern.unwrap_or_default(),
+            revision: self.revision.as_str().to_owned(),
+            labels: keys.filter_map(|key| Some((key.clone(), inputs.labels_of(cluster).get(key)?.clone()))).collect(),
+            source: source.clone(),
+            window_seconds,
+        };
         if let Rule::Check { check } = &metric.rule {
             // The result of a preflight counts only while its queries stay the same, so it does not use the current time.
             let spec = check.render(values, gate.map_or(window_seconds, |_| inputs.now.as_secs()))?;
@@ -125,6 +137,7 @@ impl Run {
         // Batching is exact only in PromQL. MetricsQL, for example, treats a series without labels as a scalar.
         let source = metric.source.name.as_deref().unwrap_or_default();
         let is_promql = inputs.gates.is_promql_source(metric.source.query_language, source);
+        let values = &Arc::new(values);
         let render = |template: &Template| {
             let query =
                 if gate.is_some() { template.render(values) } else { template.without_fallbacks().render(values) }?;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::selection::select_members;
 use crate::common::{MemberMap, MemberName, RolloutName, Timestamp};
 use crate::model::{
-    Claim, ClaimTable, Claims, MemberInfo, Rollout, RolloutState, Target, claim_of, targets, targets_of,
+    Claim, ClaimTable, Claims, Inputs, MemberInfo, Rollout, RolloutState, Target, claim_of, targets, targets_of,
 };
 
 /// A rollout that could start if it acquired its claims.
@@ -59,6 +59,15 @@ impl ClaimAvailability {
     pub fn contested_members(&self) -> BTreeSet<&MemberName> {
         self.contested.values().flatten().collect()
     }
+}
+
+/// Returns the selected members that other rollouts have claimed, by rollout.
+pub(crate) fn find_contested(rollout: &Rollout, inputs: &Inputs) -> BTreeMap<RolloutName, Vec<MemberName>> {
+    // A selector reads the whole fleet.
+    if !inputs.claims.has_rivals(&rollout.uid) {
+        return BTreeMap::new();
+    }
+    ClaimAvailability::of(rollout, &select_members(rollout, &inputs.members).members, &inputs.claims).contested
 }
 
 /// Returns the objects that members may receive whatever the spec is: those of the accepted run and the run in progress.

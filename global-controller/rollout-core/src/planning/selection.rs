@@ -28,8 +28,6 @@ pub(crate) fn select_members_for(
     rollout: &Rollout,
     members: &MemberMap<MemberInfo>,
 ) -> MemberSelection {
-    let is_missing = |name: &&MemberName| members.get(*name).is_none_or(|info| info.is_leaving);
-    let missing = rollout.targets.iter().filter(is_missing).cloned().collect();
     let named: BTreeSet<&MemberName> = rollout.targets.iter().collect();
     // A rollout without selectors does not scan the fleet.
     let by_label = rollout.selectors.first().into_iter().flat_map(|_| {
@@ -39,7 +37,12 @@ pub(crate) fn select_members_for(
     });
     let selected = rollout.targets.iter().filter_map(|name| members.get_key_value(name)).chain(by_label);
     let selected = selected.filter(|(_, info)| !info.is_leaving);
-    MemberSelection { members: order_members(pipeline, &named, selected), missing }
+    MemberSelection { members: order_members(pipeline, &named, selected), missing: list_missing(rollout, members) }
+}
+
+/// Returns [`MemberSelection::missing`].
+pub(crate) fn list_missing(rollout: &Rollout, members: &MemberMap<MemberInfo>) -> Vec<MemberName> {
+    rollout.targets.iter().filter(|name| members.get(*name).is_none_or(|info| info.is_leaving)).cloned().collect()
 }
 
 /// Returns `members` in update order. The `named` ones keep their order and come first in their stages.

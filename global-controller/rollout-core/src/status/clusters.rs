@@ -11,8 +11,8 @@ use crate::analysis::describe::delays::describe_delay;
 use crate::common::{MAX_CLUSTERS_IN_STATUS, MemberName, ShortList, format};
 use crate::holds::rollback::describe_remaining;
 use crate::model::{MemberPhase, MemberRecord, Run};
-use crate::planning::claims::ClaimAvailability;
-use crate::planning::selection::{MemberSelection, select_members};
+use crate::planning::claims::find_contested;
+use crate::planning::selection::{list_missing, select_members};
 use crate::planning::untested::untested_content;
 use crate::progress::category::Category;
 use crate::progress::reports::{MemberProblem, NO_REPORT_YET};
@@ -49,9 +49,9 @@ pub(super) fn clusters_needing_attention(view: &StatusView<'_>) -> Vec<ClusterSt
         list.add(name, member_state, &format!("Not rolled back: {cause}"));
     }
     if let Some(rollout) = inputs.desired.rollout() {
-        let MemberSelection { members, missing } = select_members(rollout, &inputs.members);
+        let missing = list_missing(rollout, &inputs.members);
         list.add_all(&missing, "TargetMissing", "Listed in spec.targetClusters, but no MemberCluster has this name");
-        for (holder, names) in &ClaimAvailability::of(rollout, &members, &inputs.claims).contested {
+        for (holder, names) in &find_contested(rollout, inputs) {
             let text = format!("Claimed by rollout {holder}; excluded until the claim is released");
             list.add_all(names, "Conflicted", &text);
         }

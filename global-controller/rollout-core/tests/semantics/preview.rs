@@ -113,7 +113,7 @@ fn plan_shows_the_first_queries_of_each_gate() {
     sim.advance(10);
     let measurements = sim.due_measurements().requests;
     let first = measurements.iter().find(|measurement| measurement.key().member() == Some(&"m1".into())).unwrap();
-    let queries: Vec<&String> = first.queries.iter().map(|query| &query.text).take(2).collect();
+    let queries: Vec<&str> = first.queries.iter().map(|query| query.text.as_str()).take(2).collect();
     assert_eq!(gate.metrics[0].queries.iter().collect::<Vec<_>>(), queries);
     assert_eq!(
         (gate.metrics[1].queries.as_slice(), gate.metrics[1].condition.as_str()),

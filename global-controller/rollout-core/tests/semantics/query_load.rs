@@ -23,7 +23,7 @@ fn fleet(steps: &str) -> Simulation {
 
 /// Returns the number of queries and selectors after batching.
 fn count<'a>(queries: impl Iterator<Item = &'a Query>) -> (usize, usize) {
-    let batches: BTreeSet<_> = queries.map(|query| &query.member_pattern.as_ref().unwrap().marked).collect();
+    let batches: BTreeSet<_> = queries.map(|query| query.member_pattern.as_ref().unwrap().marked.as_str()).collect();
     (batches.len(), batches.iter().map(|text| text.matches("namespace=").count()).sum())
 }
 

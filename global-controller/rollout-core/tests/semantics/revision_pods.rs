@@ -112,7 +112,7 @@ fn rule_25_clusters_with_different_templates_share_their_queries() {
     for request in requests(&sim).iter().filter(|request| request.key().encode() == "success-rate") {
         let pattern = request.queries[0].member_pattern.as_ref().unwrap();
         assert!(selected_pods(&request.queries[0]).split('+').any(|template| template == pattern.value));
-        batches.insert(pattern.marked.clone());
+        batches.insert(pattern.marked.to_string());
         measured += 1;
     }
     assert_eq!((measured, batches.len()), (64, 2));

@@ -1,14 +1,14 @@
 //! Runs the queries of a measurement round (everything that is due for one rollout) in as few Prometheus requests as
 //! possible.
 
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use gate_query::{BatchQuery, batch_size};
 use prometheus_query::{QueryFailure, QueryOutput, QueryRequest};
-use rollout_core::Query;
+use rollout_core::{MemberPattern, Query, QueryText};
 use tokio::time::Instant;
 
 use super::client::TimeLimit;
@@ -44,35 +44,46 @@ enum PlannedRequest<'a> {
 /// Runs the queries and returns their results in order. Queries that differ only in the member are batched where
 /// that gives the same results.
 pub async fn run_queries(sources: &Sources, input: &[SourceQuery<'_>]) -> Vec<QueryOutput> {
-    let requests = plan_requests(input).await;
+    let requests = plan_requests(sources, input).await;
     let mut results = run_all(sources, requests, TimeLimit::AfterWaitSince(Instant::now())).await;
     results.sort_by_key(|(index, _)| *index);
     results.into_iter().map(|(_, result)| result).collect()
 }
 
-async fn plan_requests<'a>(input: &[SourceQuery<'a>]) -> Vec<PlannedRequest<'a>> {
+async fn plan_requests<'a>(sources: &Sources, input: &[SourceQuery<'a>]) -> Vec<PlannedRequest<'a>> {
     let mut requests = Vec::new();
-    let mut groups: BTreeMap<(&str, i64, &str), Vec<IndexedQuery<'a>>> = BTreeMap::new();
+    let mut groups: Vec<(&QueryText, Vec<IndexedQuery<'a>>)> = Vec::new();
+    let mut positions = HashMap::new();
     for (index, entry) in input.iter().enumerate() {
-        match &entry.query.member_pattern {
-            Some(pattern) => {
-                groups.entry((entry.source, entry.at_millis, &pattern.marked)).or_default().push((index, *entry));
-            }
-            None => requests.push(PlannedRequest::Single((index, *entry))),
+        let Some(MemberPattern { marked, .. }) = &entry.query.member_pattern else {
+            requests.push(PlannedRequest::Single((index, *entry)));
+            continue;
+        };
+        let position = *positions.entry((entry.source, entry.at_millis, marked.key())).or_insert(groups.len());
+        match groups.get_mut(position) {
+            Some((_, group)) => group.push((index, *entry)),
+            None => groups.push((marked, vec![(index, *entry)])),
         }
     }
-    for ((_, _, marked), group) in groups {
+    for (marked, mut group) in groups {
+        // Each round then sends the same batches, which a server may have cached.
+        group.sort_by_key(|(_, entry)| member_value(entry));
         let size = batch_size(marked, group.iter().map(|(_, entry)| member_value(entry)));
-        requests.extend(plan_batches(marked, &group, size).await);
+        requests.extend(plan_batches(sources, marked, &group, size).await);
     }
     requests
 }
 
 /// Returns the requests for `queries` that share a `template`, with up to `size` members each.
-async fn plan_batches<'a>(template: &str, queries: &[IndexedQuery<'a>], size: usize) -> Vec<PlannedRequest<'a>> {
+async fn plan_batches<'a>(
+    sources: &Sources,
+    template: &str,
+    queries: &[IndexedQuery<'a>],
+    size: usize,
+) -> Vec<PlannedRequest<'a>> {
     let mut requests = Vec::new();
     for chunk in queries.chunks(size) {
-        match build_batch(template, chunk).await {
+        match build_batch(sources, template, chunk).await {
             Some(batch) => requests.push(PlannedRequest::Batched(batch, chunk.to_vec())),
             None => requests.extend(chunk.iter().copied().map(PlannedRequest::Single)),
         }
@@ -81,7 +92,7 @@ async fn plan_batches<'a>(template: &str, queries: &[IndexedQuery<'a>], size: us
 }
 
 /// Returns one query for all of `queries`, if there are several and their `template` allows it.
-async fn build_batch(template: &str, queries: &[IndexedQuery<'_>]) -> Option<BatchQuery> {
+async fn build_batch(sources: &Sources, template: &str, queries: &[IndexedQuery<'_>]) -> Option<BatchQuery> {
     // Parsing is too slow for the async runtime. A round submits one job at a time, so rollouts take turns.
     static POOL: LazyLock<FairPool> = LazyLock::new(FairPool::default);
     if queries.len() < 2 {
@@ -89,7 +100,8 @@ async fn build_batch(template: &str, queries: &[IndexedQuery<'_>]) -> Option<Bat
     }
     let template = template.to_owned();
     let values: Vec<String> = queries.iter().map(|(_, entry)| member_value(entry).to_owned()).collect();
-    let build = move || BatchQuery::build(&template, &values.iter().map(String::as_str).collect::<Vec<_>>());
+    let batcher = Arc::clone(&sources.batcher);
+    let build = move || batcher.build(&template, &values.iter().map(String::as_str).collect::<Vec<_>>());
     POOL.run(&[], build).await
 }
 
@@ -138,8 +150,8 @@ async fn run_request(sources: &Sources, request: PlannedRequest<'_>, limit: Time
 /// Queries the members of a failed batch in smaller parts, because its size or one member may be the cause.
 async fn split_batch(sources: &Sources, members: &[IndexedQuery<'_>], limit: TimeLimit) -> Vec<(usize, QueryOutput)> {
     let pattern = members.first().and_then(|(_, first)| first.query.member_pattern.as_ref());
-    let template = pattern.map_or("", |pattern| &pattern.marked);
-    let parts = plan_batches(template, members, members.len().div_ceil(SPLIT_PARTS)).await;
+    let template = pattern.map_or("", |pattern| pattern.marked.as_str());
+    let parts = plan_batches(sources, template, members, members.len().div_ceil(SPLIT_PARTS)).await;
     run_all(sources, parts, limit).await
 }
 

@@ -18,8 +18,8 @@ fn query(member: &str) -> Query {
         check: None,
         count: None,
         wants_labels: false,
-        text: marked.replace(MEMBER_MARK, member),
-        member_pattern: Some(MemberPattern { marked, value: member.to_owned() }),
+        text: marked.replace(MEMBER_MARK, member).into(),
+        member_pattern: Some(MemberPattern { marked: marked.into(), value: member.to_owned() }),
     }
 }
 

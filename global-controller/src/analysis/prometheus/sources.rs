@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use gate_query::Batcher;
 use parking_lot::Mutex;
 use prometheus_query::{QueryFailure, QueryOutput, QueryRequest};
 use rollout_core::{Address, Origin};
@@ -25,6 +26,7 @@ pub struct Sources {
     allowed_origins: ArcSwap<Vec<Origin>>,
     /// Ad hoc servers by address, created on first use.
     by_address: Mutex<BTreeMap<String, Arc<Source>>>,
+    pub(super) batcher: Arc<Batcher>,
     secrets: Secrets,
     metrics: QueryMetrics,
 }
@@ -35,7 +37,8 @@ impl Sources {
         let current = ArcSwap::default();
         let allowed = ArcSwap::default();
         let by_address = Mutex::default();
-        let sources = Self { by_name: current, allowed_origins: allowed, by_address, secrets, metrics };
+        let sources =
+            Self { by_name: current, allowed_origins: allowed, by_address, batcher: Arc::default(), secrets, metrics };
         sources.replace(configs);
         sources
     }

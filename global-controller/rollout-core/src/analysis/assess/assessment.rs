@@ -5,7 +5,7 @@
 use std::cell::OnceCell;
 use std::rc::Rc;
 
-use crds::Verdict;
+use crds::{OnNoData, Verdict};
 
 use super::findings::collect_findings;
 use super::sort::{SortedSeries, sort_series};
@@ -99,6 +99,14 @@ impl<'a> Assessment<'a> {
     /// Returns the stage that is in a pause or soak.
     pub fn pause(&self) -> Option<&Stage<'a>> {
         self.pause.as_deref()
+    }
+
+    /// Returns that stage, unless neither a sample nor the lack of one could fail it.
+    pub fn pause_at_risk(&self) -> Option<&Stage<'a>> {
+        let pause = self.pause()?;
+        let needs_data =
+            pause.active.gate.metrics.iter().any(|metric| metric.schedule.on_no_data == OnNoData::Rollback);
+        (needs_data || self.concern() == Concern::Verdict).then_some(pause)
     }
 
     /// Returns each stage that is measured, once for each subject that it can reject.

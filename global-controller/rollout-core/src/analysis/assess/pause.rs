@@ -107,18 +107,22 @@ impl<'a> PauseReport<'a> {
     }
 }
 
-pub(super) fn find_outcome<'a>(gate: &Assessment<'a>) -> Outcome<'a> {
-    // Once prod has passed a pause, a failure in staging only holds the run (rule 83).
-    let can_reject = |stage: usize| !gate.run.has_later_evidence(stage);
-    let failure = find_alerts(gate, Subject::Run, can_reject)
-        .or_else(|| find_failure_in_pause(gate.pause()?, gate.inputs.now))
-        .or_else(|| find_outside_pause(gate, Subject::Run, can_reject))
-        .or_else(|| find_unjudged(gate, Subject::Run, can_reject));
+/// Returns the state of a gate, given its `failure` if it has one.
+pub(super) fn find_outcome<'a>(gate: &Assessment<'a>, failure: Option<&Failure<'a>>) -> Outcome<'a> {
     match (failure, gate.pause()) {
-        (Some(failure), _) => Outcome::Failed(failure),
+        (Some(failure), _) => Outcome::Failed(failure.clone()),
         (None, Some(pause)) => Outcome::InPause(assess_pause(gate, pause)),
         (None, None) => Outcome::NoPause,
     }
+}
+
+pub(super) fn find_failure<'a>(gate: &Assessment<'a>) -> Option<Failure<'a>> {
+    // Once prod has passed a pause, a failure in staging only holds the run (rule 83).
+    let can_reject = |stage: usize| !gate.run.has_later_evidence(stage);
+    find_alerts(gate, Subject::Run, can_reject)
+        .or_else(|| find_failure_in_pause(gate.pause_at_risk()?, gate.inputs.now))
+        .or_else(|| find_outside_pause(gate, Subject::Run, can_reject))
+        .or_else(|| find_unjudged(gate, Subject::Run, can_reject))
 }
 
 fn find_failure_in_pause<'a>(pause: &Stage<'a>, now: Timestamp) -> Option<Failure<'a>> {

@@ -13,7 +13,7 @@ use super::failure::Failure;
 use super::gaps::{Unmeasured, find_unmeasured};
 use super::hold::{Hold, find_hold, find_stopped_member};
 use super::outlook::{Trend, find_trend};
-use super::pause::{Outcome, find_outcome};
+use super::pause::{Outcome, PauseReport, find_failure, find_outcome};
 use super::rollback::{Rollback, find_rollback, plan_recheck};
 use super::step_delay::{StepDelay, find_step_delay};
 use super::window::{WindowFailure, WindowResult, find_window_failure, find_window_result};
@@ -28,6 +28,7 @@ use crate::progress::view::RunView;
 /// What the evidence says about one run at one time. Creating it is cheap, and it does the work for an answer only once.
 pub(crate) struct GateReport<'a> {
     gate: Assessment<'a>,
+    failure: OnceCell<Option<Failure<'a>>>,
     outcome: OnceCell<Outcome<'a>>,
 }
 
@@ -41,7 +42,7 @@ pub(crate) enum RecheckResult<'a> {
 
 impl<'a> GateReport<'a> {
     pub fn of(run: &'a Run, state: &'a RolloutState, inputs: &'a Inputs) -> Self {
-        Self { gate: Assessment::of(run, state, inputs), outcome: OnceCell::new() }
+        Self { gate: Assessment::of(run, state, inputs), failure: OnceCell::new(), outcome: OnceCell::new() }
     }
 
     pub fn of_view(view: RunView<'a>) -> Self {
@@ -55,18 +56,33 @@ impl<'a> GateReport<'a> {
 
     /// Like [`Self::of`], and with the same answers, but examines every stage whatever the samples are.
     pub fn without_shortcut(run: &'a Run, state: &'a RolloutState, inputs: &'a Inputs) -> Self {
-        Self { gate: Assessment::without_shortcut(run, state, inputs), outcome: OnceCell::new() }
+        Self {
+            gate: Assessment::without_shortcut(run, state, inputs),
+            failure: OnceCell::new(),
+            outcome: OnceCell::new(),
+        }
     }
 
     // A run in progress.
 
-    /// Returns whether the gate has failed, and otherwise the state of its pause or soak.
+    /// Returns whether the gate has failed, and otherwise the state of its pause or soak. This reads every series of a pause.
     pub fn outcome(&self) -> &Outcome<'a> {
-        self.outcome.get_or_init(|| find_outcome(&self.gate))
+        self.outcome.get_or_init(|| find_outcome(&self.gate, self.failure()))
     }
 
     pub fn failure(&self) -> Option<&Failure<'a>> {
-        if let Outcome::Failed(failure) = self.outcome() { Some(failure) } else { None }
+        self.failure.get_or_init(|| find_failure(&self.gate)).as_ref()
+    }
+
+    /// Returns the state of the pause or soak, unless the gate has failed.
+    pub fn pause(&self) -> Option<&PauseReport<'a>> {
+        if let Outcome::InPause(pause) = self.outcome() { Some(pause) } else { None }
+    }
+
+    /// Returns the state of the pause if one of its checks has ended without evidence.
+    pub fn inconclusive_check(&self) -> Option<&PauseReport<'a>> {
+        self.gate.pause()?.active.gate.metrics.iter().find_map(|metric| metric.rule.check())?;
+        self.pause().filter(|pause| pause.needs_retry)
     }
 
     /// Returns what must roll back, if failures roll back automatically.
@@ -91,11 +107,7 @@ impl<'a> GateReport<'a> {
 
     /// Returns whether the gate has failed, or one of its checks has ended without evidence. A retry then restarts it.
     pub fn can_restart(&self) -> bool {
-        match self.outcome() {
-            Outcome::NoPause => false,
-            Outcome::InPause(pause) => pause.needs_retry,
-            Outcome::Failed(_) => true,
-        }
+        self.failure().is_some() || self.inconclusive_check().is_some()
     }
 
     /// Returns whether the gate has failed or holds the run, unless its pause only waits for more requests (rule 56).

@@ -140,7 +140,7 @@ fn render_query(
         (Rule::SuccessRate { .. }, [good, total]) => {
             (MetricUnit::Ratio, format!("(sum({}\n) or vector(0)) / sum({}\n)", good.text, total.text))
         }
-        (Rule::Duration { .. }, [duration]) => (MetricUnit::Seconds, duration.text.clone()),
+        (Rule::Duration { .. }, [duration]) => (MetricUnit::Seconds, duration.text.to_string()),
         _ => return None,
     };
     Some(OldVersionQuery {

@@ -14,7 +14,7 @@ use super::trusted_state::TrustedState;
 use crate::analysis::series::baselines::find_preflight;
 use crate::common::{MemberName, Timestamp};
 use crate::gate::baseline::Discovery;
-use crate::gate::queries::conventions::MEAN_SECONDS;
+use crate::gate::queries::conventions::{MEAN_SECONDS, Quantile};
 use crate::gate::queries::mismatch::{label_queries, last_scrape_query};
 use crate::gate::{
     Baseline, Condition, Gate, GateId, Metric, PreflightResult, Query, RateLimits, Rule, Search, SeriesName, Template,
@@ -204,8 +204,9 @@ impl RequestBuilder<'_> {
             .and(QueryName::Timed, built_in.map(|all| &all.timed));
         self.add_queries(series, counts)?;
         // The first mean of the median must begin within the period.
-        let median =
-            duration.filter(|_| seconds >= 2 * MEAN_SECONDS).and_then(|one| one.quantile_template(discovery, 0.5));
+        let median = duration
+            .filter(|_| seconds >= 2 * MEAN_SECONDS)
+            .and_then(|one| one.quantile_template(discovery, Quantile::Median));
         if let Some(median) = median {
             let query = NamedTemplates::one(QueryName::BaselineDuration, &median);
             self.add_queries(series.over(seconds - MEAN_SECONDS), query)?;
@@ -245,7 +246,7 @@ impl RequestBuilder<'_> {
         self.add_queries(series.over(seconds), current)?;
         // An incident does not raise the lower quartile unless it fills most of the period.
         let Some((duration, seconds)) = duration.zip(self.trusted.usual_seconds) else { return Some(()) };
-        let usual = duration.quantile_template(discovery, 0.25)?;
+        let usual = duration.quantile_template(discovery, Quantile::LowerQuartile)?;
         self.add_queries(series.over(seconds - MEAN_SECONDS), NamedTemplates::one(QueryName::UsualDuration, &usual))
     }
 

@@ -121,7 +121,7 @@ impl Series<'_> {
 
     /// Returns the name of the success rate series of this workload.
     pub(crate) fn rate_series(&self) -> SeriesName {
-        SeriesName { metric: self.metric.rate_name().into_owned(), workload: self.key.name.workload.clone() }
+        SeriesName { metric: self.metric.rate_name().into(), workload: self.key.name.workload.clone() }
     }
 
     /// Returns what is known about the workload's instrumentation on an updated member.

@@ -99,7 +99,7 @@ impl FromStr for SeriesName {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         Ok(match text.split_once(':') {
-            Some((metric, workload)) => Self { metric: metric.to_owned(), workload: Some(workload.into()) },
+            Some((metric, workload)) => Self { metric: metric.into(), workload: Some(workload.into()) },
             None => Self::new(text, None),
         })
     }

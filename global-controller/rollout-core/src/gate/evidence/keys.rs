@@ -1,6 +1,7 @@
 //! What a fact is about.
 
 use crds::MeasuredWorkload;
+use smol_str::{SmolStr, format_smolstr};
 
 use crate::common::{MemberName, RunNumber, StageName};
 
@@ -8,7 +9,7 @@ use crate::common::{MemberName, RunNumber, StageName};
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SeriesName {
     /// The name of the metric.
-    pub metric: String,
+    pub metric: SmolStr,
     /// Identifies the workload. Only one of several needs that.
     pub workload: Option<Box<str>>,
 }
@@ -19,12 +20,12 @@ impl SeriesName {
         let identify = |MeasuredWorkload { kind, namespace, name }: &MeasuredWorkload| {
             [kind.as_str(), namespace, name].join(":").into()
         };
-        Self { metric: metric.to_owned(), workload: workload.map(identify) }
+        Self { metric: metric.into(), workload: workload.map(identify) }
     }
 
     /// Returns the name of a series without a member. Stages are measured concurrently, so each has its own.
     pub(crate) fn in_stage(self, stage: &StageName) -> Self {
-        if stage.is_empty() { self } else { Self { metric: format!("{stage}.{}", self.metric), ..self } }
+        if stage.is_empty() { self } else { Self { metric: format_smolstr!("{stage}.{}", self.metric), ..self } }
     }
 }
 

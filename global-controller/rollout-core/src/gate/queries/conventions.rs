@@ -59,6 +59,10 @@ pub struct BuiltInQueries {
     pub current_rate: Template,
     /// The mean duration in seconds. It is exact, however coarse a histogram's buckets are.
     pub duration: Template,
+    /// The median of the two-minute means of the duration that ended within the window.
+    pub median_duration: Template,
+    /// The lower quartile of those means.
+    pub usual_duration: Template,
     /// Counts the requests behind `duration`.
     pub timed: Template,
     /// Counts the restarts of the containers. The worst twentieth of the pods is ignored (rule 28).
@@ -160,6 +164,8 @@ impl Instrumentation {
             usual_fall: self.build_usual_fall(&workload),
             current_rate: Template::builtin(&current_rate),
             duration: Template::builtin(&self.mean_duration(from, WINDOW)),
+            median_duration: self.quantile_query(from, Quantile::Median),
+            usual_duration: self.quantile_query(from, Quantile::LowerQuartile),
             timed: Template::builtin(&self.sum_histogram("count", from, WINDOW)),
             restarts: Template::builtin(&format!("quantile(0.95, {restarts} or {resets})")),
         }
@@ -293,9 +299,8 @@ impl Instrumentation {
         format!("{} / {}{scale}", self.sum_histogram("sum", from, range), self.sum_histogram("count", from, range))
     }
 
-    /// Returns the query for a quantile, from 0 to 1, of the two-minute means of the duration that ended within the window.
-    pub fn quantile_query(self, from: MeasuredFrom, share: f64) -> Template {
-        quantile_of_means(&self.mean_duration(from, &format!("[{MEAN_SECONDS}s]")), share)
+    fn quantile_query(self, from: MeasuredFrom, quantile: Quantile) -> Template {
+        quantile_of_means(&self.mean_duration(from, &format!("[{MEAN_SECONDS}s]")), quantile)
     }
 
     /// Returns the query for the factor by which the mean duration has risen since the `seconds` that ended
@@ -322,8 +327,16 @@ pub(crate) fn slowdown_of(mean: &Template, seconds: i64, offset_seconds: i64) ->
     Template::builtin(&format!("({mean}\n) / {before}"))
 }
 
+/// The quantiles of a duration that a baseline has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Quantile {
+    LowerQuartile,
+    Median,
+}
+
 /// Returns the query for a quantile of the values that `mean` has had within the window.
-pub(crate) fn quantile_of_means(mean: &str, share: f64) -> Template {
+pub(crate) fn quantile_of_means(mean: &str, quantile: Quantile) -> Template {
+    let share = if quantile == Quantile::Median { 0.5 } else { 0.25 };
     // Without requests, a mean is NaN, which would count as the lowest value.
     Template::builtin(&format!("quantile_over_time({share}, ({mean} > 0)[{{{{window}}}}:60s])"))
 }

@@ -1,5 +1,8 @@
 //! The names that Kubernetes gives to the pods of a workload, and what a name shows about its workload (rules 26 and 100).
 
+use std::borrow::Cow;
+use std::sync::LazyLock;
+
 use crds::{MeasuredWorkload, PodGroup, WorkloadKind};
 
 /// The random suffix of a generated name, from `rand.String` in Kubernetes. It has no vowels.
@@ -20,15 +23,16 @@ pub fn pod_name_pattern(MeasuredWorkload { kind, name, .. }: &MeasuredWorkload) 
     }
     let room = MAX_PREFIX_LENGTH.saturating_sub(name.len() + 1);
     let ending = match kind.as_str() {
-        "StatefulSet" => "[0-9]+".to_owned(),
-        "DaemonSet" | "CloneSet" if room > 0 => SUFFIX.to_owned(),
+        "StatefulSet" => "[0-9]+".into(),
+        "DaemonSet" | "CloneSet" if room > 0 => SUFFIX.into(),
         "Deployment" | "Rollout" => replica_set_ending(room)?,
         "KnativeService" => {
             format!("[0-9]{{5}}-deployment-{}", replica_set_ending(room.saturating_sub("00001-deployment-".len()))?)
+                .into()
         }
         _ => return None,
     };
-    Some(format!("{}-{ending}", name.replace('.', "[.]")))
+    Some([&name.replace('.', "[.]"), "-", &ending].concat())
 }
 
 /// Like [`pod_name_pattern`], for some pods of the workload. An agent has reported the group, so its IDs are checked.
@@ -47,14 +51,20 @@ pub(crate) fn pod_group_pattern(workload: &MeasuredWorkload, group: &PodGroup) -
 }
 
 /// Returns the pattern of the hash and the suffix, if `room` characters are left for the hash and its hyphen.
-fn replica_set_ending(room: usize) -> Option<String> {
-    let [shortest, longest] = HASH_LENGTHS;
-    let whole = format!("{HASH_CHAR}{{{shortest},{longest}}}-");
+fn replica_set_ending(room: usize) -> Option<Cow<'static, str>> {
+    // Nearly every query of every member has this one.
+    static UNCUT: LazyLock<String> = LazyLock::new(|| whole_hash() + SUFFIX);
     match room {
         0 => None,
-        _ if room > longest => Some(format!("{whole}{SUFFIX}")),
-        _ => Some(format!("({whole}|{HASH_CHAR}{{{room}}}){SUFFIX}")),
+        _ if room > HASH_LENGTHS[1] => Some(UNCUT.as_str().into()),
+        _ => Some(format!("({}|{HASH_CHAR}{{{room}}}){SUFFIX}", whole_hash()).into()),
     }
+}
+
+/// Returns the pattern of a hash that is not cut, with its hyphen.
+fn whole_hash() -> String {
+    let [shortest, longest] = HASH_LENGTHS;
+    format!("{HASH_CHAR}{{{shortest},{longest}}}-")
 }
 
 /// The workload that a pod's name shows.

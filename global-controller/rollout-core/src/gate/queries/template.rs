@@ -1,110 +1,26 @@
 //! PromQL query templates with placeholders.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
+use std::sync::Arc;
 
-use crds::{Check, QueryResult, RequestOutcome};
-
-use super::labels::{SourceLabels, quote_label};
+use super::parts::{MemberForm, Part, Parts, PlaceholderValues, SourceField};
+use super::query::{MemberPattern, Query, RequestCount};
 use super::reads::requires_series;
+use super::text::QueryText;
 use crate::common::{Diagnosis, MemberName};
 use crate::gate::serde_text::as_text;
 
 /// The maximum number of workloads that a success rate measures. Each has a series on every member.
 pub(crate) const MAX_WORKLOADS: usize = 32;
 
-/// Replaces the member's name or label in [`MemberPattern::marked`], so that queries that differ only by member have
-/// equal text. Users cannot write it in a template, because unknown placeholders are rejected.
-pub const MEMBER_MARK: &str = "{{member}}";
-
-/// Where a query runs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum QueryTarget {
-    /// The hub calls the configured source with this name, or the server at this address.
-    Source(String),
-    /// The agent of this member runs the query in its cluster.
-    Member(String),
-}
-
-impl Default for QueryTarget {
-    fn default() -> Self {
-        Self::Source(String::new())
-    }
-}
-
-/// One call to a provider: a rendered metric query, or a check.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Query {
-    /// Where the query runs.
-    pub target: QueryTarget,
-    /// The check, unless this is a metric query.
-    pub check: Option<Box<Check>>,
-    /// The text of a metric query, or the description of a check.
-    pub text: String,
-    /// The query that is sent instead of `text`, which is then only shown to users. Both have the same result.
-    pub count: Option<RequestCount<String>>,
-    /// Whether the result is [`QueryResult::Labels`] instead of values.
-    pub wants_labels: bool,
-    /// The member that the sent query selects. `None` if no placeholder identifies a member, or if several different
-    /// ones do.
-    pub member_pattern: Option<MemberPattern>,
-}
-
-/// A count of requests as a part of one query for all outcomes, so that Prometheus reads the series once for `good`,
-/// `total` and `successful`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RequestCount<T> {
-    /// The query for the requests by outcome.
-    pub by_outcome: T,
-    /// The worst outcome that counts.
-    pub worst: RequestOutcome,
-}
-
-impl Query {
-    pub(crate) fn of_check(target: QueryTarget, check: Check) -> Self {
-        Self { target, text: check.spec.describe(), check: Some(Box::new(check)), ..Self::default() }
-    }
-
-    /// Returns the text to send to Prometheus.
-    pub fn sent_text(&self) -> &str {
-        self.count.as_ref().map_or(&self.text, |count| &count.by_outcome)
-    }
-
-    /// Returns this query's part of the result of [`Self::sent_text`].
-    pub fn select_result(&self, result: QueryResult) -> QueryResult {
-        match &self.count {
-            Some(count) => count.worst.select_count(result),
-            None => result,
-        }
-    }
-}
-
-/// A per-member query, split into the text common to all members and the value that identifies this member. Queries
-/// with the same [`marked`](Self::marked) text can be batched.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberPattern {
-    /// The query with [`MEMBER_MARK`] in place of the value.
-    pub marked: String,
-    /// The value that identifies the member: its name, or the value of one of its labels.
-    pub value: String,
-}
-
-/// What replaces a placeholder that selects a member.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum MemberForm {
-    /// The member's name or label value.
-    Value,
-    /// [`MEMBER_MARK`], which is the same for all members.
-    Mark,
-}
-
 /// PromQL with `{{name}}` placeholders.
 #[derive(Clone, Debug, Eq)]
 pub struct Template {
     /// The source text. Templates with equal text are equal.
     text: String,
-    parts: Vec<Part>,
+    parts: Arc<Parts>,
     /// Set for the built-in queries that count requests. It is not stored.
     count: Option<Box<RequestCount<Self>>>,
 }
@@ -113,29 +29,6 @@ impl PartialEq for Template {
     fn eq(&self, other: &Self) -> bool {
         self.text == other.text
     }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Part {
-    Text(String),
-    Cluster,
-    Namespace,
-    Workload,
-    Pods,
-    Revision,
-    Label(String),
-    Window,
-    /// A setting of the source. Only built-in templates have these.
-    Source(SourceField),
-}
-
-/// A field of [`SourceLabels`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SourceField {
-    ClusterLabel,
-    ClusterValue,
-    NamespaceLabel,
-    PodLabel,
 }
 
 /// The placeholder of each [`SourceField`], and what it stands for in a source without settings.
@@ -210,19 +103,6 @@ impl UnresolvedPlaceholder {
     }
 }
 
-/// The values to substitute for placeholders. An empty value is a missing one.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct PlaceholderValues<'a> {
-    pub cluster: &'a str,
-    pub namespace: &'a str,
-    pub workload: &'a str,
-    pub pods: &'a str,
-    pub revision: &'a str,
-    pub labels: &'a BTreeMap<String, String>,
-    pub source: &'a SourceLabels,
-    pub window_seconds: i64,
-}
-
 impl std::str::FromStr for Template {
     type Err = TemplateError;
 
@@ -232,7 +112,7 @@ impl std::str::FromStr for Template {
         }
         let template = Self::parse_stored(text)?;
         let is_invalid = |part: &Part| matches!(part, Part::Label(key) if !crds::is_label_key(key));
-        if template.parts.iter().any(is_invalid) { Err(TemplateError::LabelKey) } else { Ok(template) }
+        if template.parts.placeholders().iter().any(is_invalid) { Err(TemplateError::LabelKey) } else { Ok(template) }
     }
 }
 
@@ -304,69 +184,51 @@ fn remove_defaults(text: &str) -> String {
     kept + rest
 }
 
-impl Part {
-    fn parse(name: &str) -> Result<Self, TemplateError> {
-        match name {
-            "cluster" => return Ok(Self::Cluster),
-            "namespace" => return Ok(Self::Namespace),
-            "workload" => return Ok(Self::Workload),
-            "pods" => return Ok(Self::Pods),
-            "revision" => return Ok(Self::Revision),
-            "window" => return Ok(Self::Window),
-            _ => {}
-        }
-        let key = name.strip_prefix("labels.").filter(|key| !key.is_empty());
-        key.map(|key| Self::Label(key.to_owned())).ok_or_else(|| TemplateError::Unknown(name.to_owned()))
+fn parse_part(name: &str) -> Result<Part, TemplateError> {
+    match name {
+        "cluster" => return Ok(Part::Cluster),
+        "namespace" => return Ok(Part::Namespace),
+        "workload" => return Ok(Part::Workload),
+        "pods" => return Ok(Part::Pods),
+        "revision" => return Ok(Part::Revision),
+        "window" => return Ok(Part::Window),
+        _ => {}
     }
+    let key = name.strip_prefix("labels.").filter(|key| !key.is_empty());
+    key.map(|key| Part::Label(key.to_owned())).ok_or_else(|| TemplateError::Unknown(name.to_owned()))
+}
 
-    fn parse_built_in(name: &str) -> Result<Self, TemplateError> {
-        let field = SOURCE_FIELDS.iter().find(|(_, placeholder, _)| *placeholder == name);
-        field.map_or_else(|| Self::parse(name), |(field, ..)| Ok(Self::Source(*field)))
-    }
-
-    fn selects_member(&self) -> bool {
-        matches!(self, Self::Cluster | Self::Label(_) | Self::Source(SourceField::ClusterValue))
-    }
-
-    /// Returns the value of the placeholder, or `None` for literal text and the window.
-    fn value_in<'v>(&self, values: PlaceholderValues<'v>) -> Option<&'v str> {
-        match self {
-            Self::Cluster => Some(values.cluster),
-            Self::Namespace => Some(values.namespace),
-            Self::Workload => Some(values.workload),
-            Self::Pods => Some(values.pods),
-            Self::Revision => Some(values.revision),
-            Self::Label(key) => values.labels.get(key).map(String::as_str),
-            Self::Source(SourceField::ClusterValue) => values.source.cluster_value(values.cluster, values.labels),
-            Self::Source(SourceField::ClusterLabel) => Some(&values.source.cluster),
-            Self::Source(SourceField::NamespaceLabel) => Some(&values.source.namespace),
-            Self::Source(SourceField::PodLabel) => Some(&values.source.pod),
-            Self::Text(_) | Self::Window => None,
-        }
-    }
+fn parse_built_in_part(name: &str) -> Result<Part, TemplateError> {
+    let field = SOURCE_FIELDS.iter().find(|(_, placeholder, _)| *placeholder == name);
+    field.map_or_else(|| parse_part(name), |(field, ..)| Ok(Part::Source(*field)))
 }
 
 impl Template {
     /// Parses the template of a stored run, which stays readable even if its label keys are invalid.
     fn parse_stored(text: &str) -> Result<Self, TemplateError> {
-        Ok(Self { text: text.to_owned(), parts: split_parts(text, Part::parse)?, count: None })
+        Ok(Self { text: text.to_owned(), parts: Arc::new(Parts::new(split_parts(text, parse_part)?)), count: None })
+    }
+
+    /// Returns the keys of the member labels that the template has placeholders for.
+    pub(crate) fn label_keys(&self) -> impl Iterator<Item = &String> {
+        self.parts.placeholders().iter().filter_map(|part| if let Part::Label(key) = part { Some(key) } else { None })
     }
 
     /// Returns whether the template has a placeholder for the member label `key`.
     pub(crate) fn reads_label(&self, key: &str) -> bool {
-        self.parts.iter().any(|part| matches!(part, Part::Label(label) if label == key))
+        self.label_keys().any(|label| label == key)
     }
 
     /// Parses a built-in template. If parsing fails, the text is used unchanged as the query.
     ///
     /// It may have the placeholders of [`SOURCE_FIELDS`]. Its stored text has their defaults, and is a template that a user could write.
     pub(crate) fn builtin(text: &str) -> Self {
-        let parts = split_parts(text, Part::parse_built_in).unwrap_or_else(|_| vec![Part::Text(text.to_owned())]);
+        let parts = split_parts(text, parse_built_in_part).unwrap_or_else(|_| vec![Part::Text(text.to_owned())]);
         let mut text = text.to_owned();
         for (_, placeholder, default) in SOURCE_FIELDS {
             text = text.replace(&format!("{{{{{placeholder}}}}}"), default);
         }
-        Self { text, parts, count: None }
+        Self { text, parts: Arc::new(Parts::new(parts)), count: None }
     }
 
     /// Returns the text of a user's template in parentheses, with a fixed range in place of `{{window}}`.
@@ -400,46 +262,38 @@ impl Template {
 
     /// Returns whether the template selects a single member.
     pub fn selects_member(&self) -> bool {
-        self.parts.iter().any(Part::selects_member)
+        self.parts.placeholders().iter().any(Part::selects_member)
     }
 
     pub(crate) fn has_window(&self) -> bool {
-        self.parts.contains(&Part::Window)
+        self.parts.placeholders().contains(&Part::Window)
     }
 
     pub(crate) fn selects_pods(&self) -> bool {
-        self.parts.contains(&Part::Pods)
+        self.parts.placeholders().contains(&Part::Pods)
     }
 
     pub(crate) fn selects_workload(&self) -> bool {
-        self.parts.iter().any(|part| matches!(part, Part::Workload | Part::Pods))
+        self.parts.placeholders().iter().any(|part| matches!(part, Part::Workload | Part::Pods))
     }
 
     /// Returns whether the template selects a single revision.
     pub fn selects_revision(&self) -> bool {
-        self.parts.contains(&Part::Revision)
+        self.parts.placeholders().contains(&Part::Revision)
     }
 
     /// Renders the template with dummy values, for syntax checks.
     pub fn render_example(&self) -> String {
-        let labels = BTreeMap::new();
-        let cluster = "cluster";
-        let namespace = "namespace";
-        let workload = "workload";
-        let revision = "revision";
-        self.substitute(
-            PlaceholderValues {
-                cluster,
-                namespace,
-                workload,
-                pods: "pods",
-                revision,
-                labels: &labels,
-                source: SourceLabels::standard(),
-                window_seconds: 60,
-            },
-            MemberForm::Value,
-        )
+        let values = PlaceholderValues {
+            cluster: "cluster".into(),
+            namespace: "namespace".into(),
+            workload: "workload".into(),
+            pods: "pods".into(),
+            revision: "revision".into(),
+            window_seconds: 60,
+            ..PlaceholderValues::default()
+        };
+        self.parts.substitute(&values, MemberForm::Value)
     }
 
     /// Returns the template without constant fallbacks, so that its result is empty if its selectors match nothing.
@@ -452,7 +306,7 @@ impl Template {
             |part: &Part| if let Part::Text(text) = part { Part::Text(remove_fallbacks(text)) } else { part.clone() };
         Cow::Owned(Self {
             text: remove_fallbacks(&self.text),
-            parts: self.parts.iter().map(strip).collect(),
+            parts: Arc::new(Parts::new(self.parts.all().iter().map(strip).collect())),
             count: None,
         })
     }
@@ -503,12 +357,14 @@ impl Template {
     }
 
     /// Returns the first placeholder that has no value.
-    fn find_unresolved(&self, values: PlaceholderValues<'_>) -> Option<UnresolvedPlaceholder> {
+    fn find_unresolved(&self, values: &PlaceholderValues) -> Option<UnresolvedPlaceholder> {
         // The remedy for the pods also supplies the namespace.
-        if values.pods.is_empty() && self.parts.contains(&Part::Pods) {
+        if values.pods.is_empty() && self.selects_pods() {
             return Some(UnresolvedPlaceholder::Pods);
         }
-        self.parts.iter().filter(|part| part.value_in(values).is_none_or(str::is_empty)).find_map(|part| match part {
+        let mut missing =
+            self.parts.placeholders().iter().filter(|part| part.value_in(values).is_none_or(str::is_empty));
+        missing.find_map(|part| match part {
             Part::Label(key) => Some(UnresolvedPlaceholder::Label(key.clone())),
             Part::Namespace => Some(UnresolvedPlaceholder::Namespace),
             Part::Workload => Some(UnresolvedPlaceholder::Workload),
@@ -520,60 +376,25 @@ impl Template {
     }
 
     /// Renders the template. Fails if a placeholder has no value, because an empty matcher would select other series.
-    pub(crate) fn render(&self, values: PlaceholderValues<'_>) -> Result<Query, UnresolvedPlaceholder> {
+    pub(crate) fn render(&self, values: &Arc<PlaceholderValues>) -> Result<Query, UnresolvedPlaceholder> {
         if let Some(unresolved) = self.find_unresolved(values) {
             return Err(unresolved);
         }
-        let sent = self.count().map_or(self, |count| &count.by_outcome);
+        let sent = &self.count().map_or(self, |count| &count.by_outcome).parts;
         let member_pattern = sent.member_placeholder().map(|placeholder| MemberPattern {
-            marked: sent.substitute(values, MemberForm::Mark),
+            marked: QueryText::new(sent, values, MemberForm::Mark),
             value: placeholder.value_in(values).map_or_else(String::new, str::to_owned),
         });
-        let count = self
-            .count()
-            .map(|count| RequestCount { by_outcome: sent.substitute(values, MemberForm::Value), worst: count.worst });
-        Ok(Query { text: self.substitute(values, MemberForm::Value), count, member_pattern, ..Query::default() })
-    }
-
-    /// Returns the placeholder that identifies the member, if there is exactly one distinct such placeholder.
-    fn member_placeholder(&self) -> Option<&Part> {
-        let mut placeholders = self.parts.iter().filter(|part| part.selects_member());
-        let first = placeholders.next()?;
-        placeholders.all(|other| other == first).then_some(first)
-    }
-
-    fn substitute(&self, values: PlaceholderValues<'_>, member: MemberForm) -> String {
-        let mut query = String::with_capacity(self.text.len());
-        for part in &self.parts {
-            match part {
-                Part::Text(text) => query.push_str(text),
-                Part::Window => {
-                    let _ = write!(query, "{}s", values.window_seconds.max(1));
-                }
-                part if member == MemberForm::Mark && part.selects_member() => query.push_str(MEMBER_MARK),
-                Part::Source(SourceField::ClusterLabel | SourceField::NamespaceLabel | SourceField::PodLabel) => {
-                    query.push_str(&quote_label(part.value_in(values).unwrap_or_default()));
-                }
-                // Only an example has no labels.
-                part => push_escaped(&mut query, part.value_in(values).unwrap_or("label")),
-            }
-        }
-        // A round keeps the queries of all members, and a string that has grown has twice the capacity.
-        query.shrink_to_fit();
-        query
-    }
-}
-
-/// Escapes a value for a PromQL string literal, so that it cannot terminate the literal.
-fn push_escaped(query: &mut String, value: &str) {
-    for char in value.chars() {
-        match char {
-            '\\' | '"' | '\'' => query.extend(['\\', char]),
-            '\n' => query.push_str("\\n"),
-            // A backtick cannot be escaped inside a raw string.
-            '`' => query.push_str("\\x60"),
-            _ => query.push(char),
-        }
+        let count = self.count().map(|count| RequestCount {
+            by_outcome: QueryText::new(sent, values, MemberForm::Value),
+            worst: count.worst,
+        });
+        Ok(Query {
+            text: QueryText::new(&self.parts, values, MemberForm::Value),
+            count,
+            member_pattern,
+            ..Query::default()
+        })
     }
 }
 
@@ -602,42 +423,29 @@ mod tests {
         assert_eq!(command, "kubectl label --overwrite membercluster east 'a; b'=VALUE");
     }
 
-    fn render_with_test_values(text: &str) -> String {
-        let labels = BTreeMap::from([("zone".to_owned(), "a\"b\\c`".to_owned())]);
+    fn render(text: &str, cluster: &str, zone: &str, window_seconds: i64) -> Query {
         let values = PlaceholderValues {
-            cluster: "m1",
-            namespace: "shop",
-            pods: "",
-            workload: "checkout",
-            revision: "1f2e",
-            labels: &labels,
-            source: SourceLabels::standard(),
-            window_seconds: 90,
+            cluster: cluster.into(),
+            namespace: "shop".into(),
+            workload: "checkout".into(),
+            revision: "1f2e".into(),
+            labels: [("zone".to_owned(), zone.to_owned())].into(),
+            window_seconds,
+            ..PlaceholderValues::default()
         };
-        text.parse::<Template>().unwrap().render(values).unwrap().text
+        text.parse::<Template>().unwrap().render(&Arc::new(values)).unwrap()
+    }
+
+    fn render_with_test_values(text: &str) -> String {
+        render(text, "m1", "a\"b\\c`é'\n", 90).text.to_string()
     }
 
     #[test]
     fn queries_for_different_members_share_a_pattern() {
-        let labels = BTreeMap::from([("zone".to_owned(), "east".to_owned())]);
-        let pattern_of = |text: &str, cluster: &str| {
-            let namespace = "shop";
-            let workload = "checkout";
-            let revision = "1f2e";
-            let values = PlaceholderValues {
-                pods: "",
-                cluster,
-                namespace,
-                workload,
-                revision,
-                labels: &labels,
-                source: SourceLabels::standard(),
-                window_seconds: 9,
-            };
-            text.parse::<Template>().unwrap().render(values).unwrap().member_pattern
+        let pattern_of = |text: &str, cluster: &str| render(text, cluster, "east", 9).member_pattern;
+        let member_pattern = |marked: &str, value: &str| {
+            Some(MemberPattern { marked: marked.to_owned().into(), value: value.to_owned() })
         };
-        let member_pattern =
-            |marked: &str, value: &str| Some(MemberPattern { marked: marked.to_owned(), value: value.to_owned() });
         let text = r#"n{c="{{cluster}}",ns="{{namespace}}"}[{{window}}] / m{c="{{ cluster }}"}"#;
         let marked = r#"n{c="{{member}}",ns="shop"}[9s] / m{c="{{member}}"}"#;
         assert_eq!(pattern_of(text, "m1"), member_pattern(marked, "m1"));
@@ -656,7 +464,7 @@ mod tests {
         let text =
             r#"sum(increase(n{c="{{cluster}}",ns="{{ namespace }}",w="{{workload}}",r="{{revision}}"}[{{window}}]))"#;
         assert_eq!(render_with_test_values(text), r#"sum(increase(n{c="m1",ns="shop",w="checkout",r="1f2e"}[90s]))"#);
-        assert_eq!(render_with_test_values(r#"n{z="{{labels.zone}}"}"#), r#"n{z="a\"b\\c\x60"}"#);
+        assert_eq!(render_with_test_values(r#"n{z="{{labels.zone}}"}"#), r#"n{z="a\"b\\c\x60é\'\n"}"#);
         assert_eq!(render_with_test_values("up"), "up");
     }
 
