@@ -1,7 +1,7 @@
-//! A local cluster: etcd and kube-apiserver, plus a controller manager, a scheduler and kwok nodes for members.
+//! A local cluster: etcd and kube-apiserver, plus a controller manager, a scheduler and simulated nodes for members.
 //!
-//! Each process is a [`Part`] that tests can stop and restart. The kwok tool simulates nodes and pods without running
-//! containers.
+//! Each process is a [`Part`] that tests can stop and restart. `e2e/tools/kubelet-simulator` simulates nodes and pods
+//! without running containers.
 
 mod commands;
 
@@ -24,9 +24,9 @@ use crate::poll::wait_for;
 use crate::ports::Port;
 use crate::{cluster_client, disk, objects};
 
-/// The kwok `Stage` objects that define node and pod behavior.
-pub(crate) const STAGES: &str = include_str!("control_plane/stages.yaml");
-/// Timeout for kwok to mark the nodes ready.
+/// The label, as key and value, of the pods that a [`PodRunner`](crate::node::PodRunner) runs. All others are simulated.
+pub(crate) const REAL_POD_LABEL: (&str, &str) = ("app.kubernetes.io/part-of", "rollout");
+/// Timeout for the nodes to become ready.
 const NODES_DEADLINE: Duration = Duration::from_mins(2);
 
 /// The role of a cluster, which determines its components.
@@ -34,7 +34,7 @@ const NODES_DEADLINE: Duration = Duration::from_mins(2);
 pub enum Role {
     /// Only etcd and the API server, for tests that need no pods. A playground's hub uses [`Role::Bare`] instead.
     Hub,
-    /// A hub that runs the ClusterRollout pods. Adds the controller manager and scheduler, but not kwok: a
+    /// A hub that runs the ClusterRollout pods. Adds the controller manager and scheduler, but no simulated nodes: a
     /// [`PodRunner`](crate::node::PodRunner) provides the only node.
     Bare,
     /// Runs workloads on simulated nodes.
@@ -87,12 +87,12 @@ impl ControlPlane {
         let (private_key, public_key) = pki::signing_key()?;
         write_secret(&spec.dir.join("service-accounts.key"), &private_key)?;
         write_secret(&spec.dir.join("service-accounts.pub"), &public_key)?;
-        write_secret(&spec.dir.join("stages.yaml"), STAGES)?;
         let server =
             Server { url: format!("https://127.0.0.1:{}", apiserver_port.number()), ca: ca.certificate().to_owned() };
         let kubeconfig = spec.dir.join("admin.kubeconfig");
-        let admin = User::Certificate(ca.issue("system:masters", "admin")?);
-        kubeconfig::write(&kubeconfig, &spec.name, &server, &admin)?;
+        let admin = ca.issue("system:masters", "admin")?;
+        ca.write(&admin, &spec.dir.join("admin"))?;
+        kubeconfig::write(&kubeconfig, &spec.name, &server, &User::Certificate(admin))?;
         if let Some(collector) = &spec.collector {
             disk::write(&spec.dir.join(commands::TRACING_FILE), commands::tracing(collector))?;
         }
@@ -256,7 +256,8 @@ fn parts(
         parts.push(part("scheduler", commands::scheduler(assets, kubeconfig), Readiness::Immediate));
     }
     if matches!(spec.role, Role::Member { .. }) {
-        parts.push(part("kwok", commands::kwok(assets, &spec.dir, kubeconfig), Readiness::Immediate));
+        // Scripts stop this part by the name of Kubernetes' own node simulator, and part names are stable.
+        parts.push(part("kwok", commands::kubelet_simulator(assets, &spec.dir, &server.url), Readiness::Immediate));
     }
     parts
 }

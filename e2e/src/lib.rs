@@ -1,7 +1,7 @@
 //! Real control planes on loopback, the playground built from them, the demo, and shared end-to-end test support.
 //!
 //! Nothing is mocked. Each cluster runs etcd and kube-apiserver, and members also run the controller manager, the
-//! scheduler and kwok nodes. Child processes never outlive their parent, however it exits.
+//! scheduler and simulated nodes. Child processes never outlive their parent, however it exits.
 //!
 //! The playground ([`playground::Playground`]) is a complete local fleet. A part ([`part::Part`]) is one of its named
 //! processes, such as `hub/apiserver`, which tests can stop and restart.

@@ -1,5 +1,5 @@
 //! A minimal kubelet substitute that runs ClusterRollout's own pods without a container engine. All other pods are
-//! simulated by kwok.
+//! simulated by `e2e/tools/kubelet-simulator`.
 //!
 //! Each container is a process whose root directory is the unpacked image, with the command, environment, volumes,
 //! token, user and probes from its pod spec. Each pod has its own loopback address, so no network setup is needed and
@@ -43,7 +43,7 @@ pub use container::Isolation;
 pub use slot::Slot;
 
 use crate::binaries::ProductBinaries;
-use crate::control_plane::{ControlPlane, Role};
+use crate::control_plane::{ControlPlane, REAL_POD_LABEL, Role};
 use crate::kubeconfig::Server;
 use crate::objects;
 use crate::process::OomKiller;
@@ -53,8 +53,6 @@ use pod::PodWorker;
 use services::ClusterServices;
 use streaming::StreamingServer;
 
-/// Label selector of the pods that actually run. `stages.yaml` makes kwok ignore them.
-const POD_SELECTOR: &str = "app.kubernetes.io/part-of=rollout";
 /// Name of the hub's node.
 const NODE: &str = "node-1";
 /// Resync intervals: while a pod is starting or terminating, and otherwise. Pod changes trigger a sync immediately.
@@ -171,7 +169,7 @@ async fn run(cluster: Arc<Cluster>) {
     let mut workers = BTreeMap::new();
     let mut last_error = String::new();
     let pods: Api<PartialObjectMeta<Pod>> = Api::all(cluster.client.clone());
-    let config = watcher::Config::default().labels(POD_SELECTOR).timeout(WATCH_SECONDS);
+    let config = watcher::Config::default().labels(&pod_selector()).timeout(WATCH_SECONDS);
     let mut changes = watcher(pods, config).default_backoff().boxed();
     loop {
         let is_settled = sync_pods(&cluster, &mut workers).await.unwrap_or_else(|error| {
@@ -192,7 +190,7 @@ async fn run(cluster: Arc<Cluster>) {
 /// Syncs every pod. Returns true if no pod is starting or terminating.
 async fn sync_pods(cluster: &Arc<Cluster>, workers: &mut BTreeMap<String, PodWorker>) -> Result<bool> {
     let all: Api<Pod> = Api::all(cluster.client.clone());
-    let pods = all.list(&ListParams::default().labels(POD_SELECTOR)).await?.items;
+    let pods = all.list(&ListParams::default().labels(&pod_selector())).await?.items;
     workers.retain(|uid, _| pods.iter().any(|pod| pod.uid().as_ref() == Some(uid)));
     let services = ClusterServices::sync(cluster, &pods).await?;
     let mut is_settled = true;
@@ -207,6 +205,11 @@ async fn sync_pods(cluster: &Arc<Cluster>, workers: &mut BTreeMap<String, PodWor
         };
     }
     Ok(is_settled)
+}
+
+fn pod_selector() -> String {
+    let (key, value) = REAL_POD_LABEL;
+    format!("{key}={value}")
 }
 
 fn is_scheduled(pod: &Pod) -> bool {

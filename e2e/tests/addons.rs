@@ -1,7 +1,7 @@
 //! Installs, upgrades and rolls back well-known Helm charts with the commands of the guide, and rolls out an artifact
 //! that the Flux CLI pushed.
 //!
-//! The charts come from their publishers' Helm repositories or `THIRD_PARTY_DIR`. kwok simulates their pods, and
+//! The charts come from their publishers' Helm repositories or `THIRD_PARTY_DIR`. Their pods are simulated, and
 //! `docs/guides/helm-and-kustomize.md` lists what that leaves untested. Run with `make test-others`. To print the peak
 //! memory of release binaries: `PROGRAMS=DIR cargo test --workspace --test addons -- kyverno --nocapture`.
 
@@ -98,7 +98,7 @@ async fn ingress_nginx() {
         name: "ingress-nginx",
         repository: "https://kubernetes.github.io/ingress-nginx",
         versions: ["4.11.0", "4.11.1"],
-        // The chart accepts only semantic versions as the tag, and kwok reads the digest like one.
+        // The chart accepts only semantic versions as the tag, and the kubelet simulator reads the digest like one.
         set_tag: "controller.image.digest=sha256:",
         // The members have no load balancers.
         arguments: "--set controller.service.type=NodePort",

@@ -12,7 +12,7 @@ use crate::process::{Launch, find_on_path, tail};
 use crate::progress::{Progress, format_duration};
 
 /// Large packages that are not performance-critical. Disabling inlining halves their compile time.
-const LARGE_PACKAGES: [&str; 10] = [
+const LARGE_PACKAGES: [&str; 9] = [
     "helm.sh/...",
     "k8s.io/api/...",
     "k8s.io/apiextensions-apiserver/...",
@@ -22,7 +22,6 @@ const LARGE_PACKAGES: [&str; 10] = [
     "k8s.io/kube-aggregator/...",
     "k8s.io/kubectl/...",
     "k8s.io/kubernetes/...",
-    "sigs.k8s.io/kwok/...",
 ];
 /// Defers the compiler's garbage collection until it reaches this memory limit, which cuts compile time by a third.
 const GC_ENV: [(&str, &str); 2] = [("GOGC", "off"), ("GOMEMLIMIT", "1500MiB")];
@@ -133,7 +132,7 @@ pub(super) fn flags(origin: Origin, tools: &[Tool]) -> Vec<String> {
 
 fn packages(origin: Origin) -> &'static [&'static str] {
     match origin {
-        Origin::Kubernetes | Origin::Etcd | Origin::ArgoCd | Origin::Collector => &["."],
+        Origin::Kubernetes | Origin::Etcd | Origin::KubeletSimulator | Origin::ArgoCd | Origin::Collector => &["."],
         Origin::Prometheus => {
             &["github.com/prometheus/prometheus/cmd/prometheus", "github.com/prometheus/prometheus/cmd/promtool"]
         }

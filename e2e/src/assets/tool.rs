@@ -25,8 +25,8 @@ pub enum Tool {
     KubeScheduler,
     /// The Kubernetes CLI.
     Kubectl,
-    /// Simulates nodes and pods without running containers.
-    Kwok,
+    /// Simulates nodes and pods without running containers, and serves port-forward and exec.
+    KubeletSimulator,
     /// Renders Helm charts.
     Helm,
     /// Scrapes metrics and serves queries.
@@ -73,7 +73,7 @@ impl Tool {
         Self::KubeControllerManager,
         Self::KubeScheduler,
         Self::Kubectl,
-        Self::Kwok,
+        Self::KubeletSimulator,
         Self::Helm,
     ];
 
@@ -96,7 +96,7 @@ impl Tool {
             Self::KubeControllerManager => "kube-controller-manager",
             Self::KubeScheduler => "kube-scheduler",
             Self::Kubectl => "kubectl",
-            Self::Kwok => "kwok",
+            Self::KubeletSimulator => "kubelet-simulator",
             Self::Helm => "helm",
             Self::Prometheus => "prometheus",
             Self::Promtool => "promtool",
@@ -124,7 +124,6 @@ impl Tool {
             Self::ClusterEtcd => (3, 4),
             Self::Etcd => (3, 6),
             Self::KubeApiserver | Self::KubeControllerManager | Self::KubeScheduler | Self::Kubectl => (1, 34),
-            Self::Kwok => (0, 8),
             Self::Helm => (4, 0),
             Self::Prometheus | Self::Promtool => (2, 42),
             Self::Alertmanager => (0, 25),
@@ -138,7 +137,7 @@ impl Tool {
             Self::Otelcol => (0, 120),
             Self::VictoriaMetrics => (1, 148),
             Self::Podinfo => (6, 9),
-            Self::OtlpApp => (1, 0),
+            Self::KubeletSimulator | Self::OtlpApp => (1, 0),
         }
     }
 
@@ -152,8 +151,7 @@ impl Tool {
         }
     }
 
-    /// Returns the package with a prebuilt binary, if any. kwok has no package, and Debian's Alertmanager runs only
-    /// when installed.
+    /// Returns the package with a prebuilt binary, if any. Debian's Alertmanager runs only when installed.
     pub(super) fn package(self) -> Option<(Registry, String)> {
         match self {
             Self::KubeApiserver | Self::KubeControllerManager | Self::KubeScheduler => {
@@ -181,10 +179,11 @@ impl Tool {
 /// their dependencies conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// One multi-call binary for all cluster tools, dispatched by file name.
+    /// One multi-call binary for the control plane, kubectl and Helm, dispatched by file name.
     Kubernetes,
     /// The same binary with only etcd.
     Etcd,
+    KubeletSimulator,
     /// Prometheus and promtool.
     Prometheus,
     Alertmanager,
@@ -202,8 +201,8 @@ pub(crate) enum Origin {
 }
 
 impl Origin {
-    /// All origins, fastest to obtain first.
-    pub(crate) const ALL: [Self; 11] = [
+    /// All origins, in the order in which they are obtained. The demo's downloads precede its only build.
+    pub(crate) const ALL: [Self; 12] = [
         Self::DockerRegistry,
         Self::Prometheus,
         Self::Alertmanager,
@@ -215,12 +214,21 @@ impl Origin {
         Self::ArgoCd,
         Self::Flux,
         Self::Kubernetes,
+        Self::KubeletSimulator,
     ];
 
     /// Returns the tools of this origin.
     pub(crate) fn tools(self) -> impl Iterator<Item = Tool> {
         let tools: &[Tool] = match self {
-            Self::Kubernetes => &Tool::CLUSTERS,
+            Self::Kubernetes => &[
+                Tool::ClusterEtcd,
+                Tool::KubeApiserver,
+                Tool::KubeControllerManager,
+                Tool::KubeScheduler,
+                Tool::Kubectl,
+                Tool::Helm,
+            ],
+            Self::KubeletSimulator => &[Tool::KubeletSimulator],
             Self::Etcd => &[Tool::Etcd],
             Self::Prometheus => &[Tool::Prometheus, Tool::Promtool],
             Self::Alertmanager => &[Tool::Alertmanager],
@@ -239,6 +247,7 @@ impl Origin {
     pub(crate) fn module(self) -> &'static str {
         match self {
             Self::Kubernetes | Self::Etcd => "kubernetes",
+            Self::KubeletSimulator => "kubelet-simulator",
             Self::Prometheus => "prometheus",
             Self::Alertmanager => "alertmanager",
             Self::DockerRegistry => "docker-registry",
@@ -263,6 +272,7 @@ impl Origin {
             Self::Kubernetes | Self::DockerRegistry => 4,
             Self::Prometheus | Self::ArgoRollouts => 7,
             Self::Alertmanager | Self::Etcd | Self::VictoriaMetrics | Self::Applications => 2,
+            Self::KubeletSimulator => 1,
             Self::Flux => 22,
             Self::ArgoCd => 10,
             Self::Collector => 5,

@@ -67,7 +67,6 @@ mod tests {
             ("etcd Version: 3.7.0\nGit SHA: Not provided\nGo Version: go1.26.8\n", (3, 7)),
             ("Kubernetes v1.37.2\n", (1, 37)),
             ("Client Version: v1.32.4-dispatcher\nKustomize Version: v5.5.0\n", (1, 32)),
-            ("kwok version v0.8.0 go1.26.8 (linux/amd64)\n", (0, 8)),
             ("v4.3\n", (4, 3)),
             ("prometheus, version 2.42.0+ds (branch: debian/sid, revision: 2.42.0+ds-5+deb12u1)\n", (2, 42)),
         ] {

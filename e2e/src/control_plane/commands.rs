@@ -1,11 +1,13 @@
 //! Command lines of the control plane components.
 //!
-//! The files they reference (certificates, keys, the kubeconfig and `stages.yaml`) must exist before a component
-//! starts. `ControlPlane::prepare` writes them.
+//! The files they reference (certificates, keys and the kubeconfig) must exist before a component starts.
+//! `ControlPlane::prepare` writes them.
 
 use std::path::Path;
 
-use super::{ControlPlaneSpec, Role};
+use serde_json::json;
+
+use super::{ControlPlaneSpec, REAL_POD_LABEL, Role};
 use crate::assets::{Assets, Tool};
 use crate::process::Launch;
 
@@ -68,7 +70,7 @@ pub(super) fn apiserver(assets: &Assets, spec: &ControlPlaneSpec, ports: &Ports)
             "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition,StorageObjectInUseProtection".to_owned(),
             "--profiling=false".to_owned(),
             // Debian's etcd cannot serve streaming lists. The API server would fail each one after it has started, and
-            // clients such as kwok would retry it instead of watching.
+            // clients would retry it instead of watching.
             "--feature-gates=WatchList=false".to_owned(),
         ])
         // The service proxy refuses loopback addresses, and the addresses of simulated pods are not on this machine.
@@ -113,11 +115,14 @@ pub(super) fn scheduler(assets: &Assets, kubeconfig: &Path) -> Launch {
         .arg("--pod-max-in-unschedulable-pods-duration=1s")
 }
 
-pub(super) fn kwok(assets: &Assets, dir: &Path, kubeconfig: &Path) -> Launch {
-    Launch::new(assets.path(Tool::Kwok))
-        .arg("--kubeconfig")
-        .arg(kubeconfig)
-        .arg("--config")
-        .arg(dir.join("stages.yaml"))
-        .args(["--manage-all-nodes=true", "--node-ip=127.0.0.1"])
+pub(super) fn kubelet_simulator(assets: &Assets, dir: &Path, server_url: &str) -> Launch {
+    let (key, value) = REAL_POD_LABEL;
+    let config = json!({
+        "server": server_url,
+        "ca": dir.join("admin/ca.crt"),
+        "certificate": dir.join("admin/tls.crt"),
+        "key": dir.join("admin/tls.key"),
+        "podSelector": format!("{key}!={value}"),
+    });
+    Launch::new(assets.path(Tool::KubeletSimulator)).args(["simulate", &config.to_string()])
 }

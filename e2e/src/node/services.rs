@@ -41,7 +41,7 @@ impl ClusterServices {
             }
         }
         let services: Api<Service> = Api::all(cluster.client.clone());
-        for service in services.list(&ListParams::default().labels(super::POD_SELECTOR)).await?.items {
+        for service in services.list(&ListParams::default().labels(&super::pod_selector())).await?.items {
             let backend = pods.iter().find(|pod| is_ready(pod) && is_selected(&service, pod));
             let Some(address) = backend.and_then(|pod| pod.status.as_ref()?.pod_ip.clone()) else { continue };
             let (name, namespace) = (service.name_any(), service.namespace().unwrap_or_default());

@@ -1,6 +1,6 @@
 //! A revision that changes a `ConfigMap` restarts the pods that read it.
 //!
-//! kwok leaves these pods unready. [`start_pods`] stands in for an application that reads its configuration once.
+//! The simulator leaves these pods unready. [`start_pods`] stands in for an application that reads its configuration once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Analysis Jobs (rule 68). The Job controller is real, and kwok simulates the pods: they complete at once, fail with the
+//! Analysis Jobs (rule 68). The Job controller is real, and the pods are simulated: they complete at once, fail with the
 //! tag `fails`, and keep running with the tag `never-ready`.
 
 use crds::Phase;
@@ -100,7 +100,7 @@ impl<'a> Scenario<'a> {
         .await
     }
 
-    /// kwok completes a Job's pod once it is ready.
+    /// The kubelet simulator completes a Job's pod once it is ready.
     async fn complete(&self, pod: &str) {
         let ready = r#"{"status": {"conditions": [{"type": "Ready", "status": "True"}]}}"#;
         self.run(&["patch", "pod", pod, "--subresource=status", "-p", ready]).await;

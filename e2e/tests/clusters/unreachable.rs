@@ -34,7 +34,7 @@ fn rule_29_33_37_returning_member_gets_only_accepted_revision() {
 }
 
 /// The second member is assigned the image while it is down. Then the third fails and all roll back. The test controls
-/// the order of assignments by stopping kwok, the pod simulator, which keeps a member's new pods from becoming ready.
+/// the order of assignments by stopping the kubelet simulator, which keeps a member's new pods from becoming ready.
 async fn rolled_back_assignment_never_reaches_offline_member(playground: &Playground) {
     let before = checkout_states(playground).await;
     for member in [FIRST, THIRD] {

@@ -1,5 +1,5 @@
-// Command kubernetes is a multi-call binary with etcd, the Kubernetes control plane, kwok, kubectl and helm. They share
-// most of their packages, so one binary builds in a third of the time of seven. The name it is invoked as selects the
+// Command kubernetes is a multi-call binary with etcd, the Kubernetes control plane, kubectl and helm. They share
+// most of their packages, so one binary builds in a third of the time of six. The name it is invoked as selects the
 // command. A build tag such as without_kubectl omits a command that is available elsewhere.
 //
 // Kubernetes stays at 1.36, because the generic informers of 1.37 raised the build from 780 to 969 CPU seconds.

@@ -13,7 +13,7 @@ use super::rules::NEIGHBORS;
 
 /// Request timeout. A local API server responds in milliseconds unless it is stopped.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// The label of a pod that keeps serving for its grace period. `stages.yaml` delays its removal.
+/// The label of a pod that keeps serving for its grace period. The kubelet simulator delays its removal.
 const DRAINS_LABEL: &str = "drains";
 
 /// Image tags of the ready pods by workload name and pod name.

@@ -1,6 +1,6 @@
 //! Rule 30: a rollback restores the build that the old pods ran, even if its tag has been pushed again.
 //!
-//! The pods have a sidecar that kwok never makes ready. The test plays their kubelet, and reports the digests.
+//! The pods have a sidecar that never becomes ready by itself. The test plays their kubelet, and reports the digests.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
