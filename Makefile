@@ -38,11 +38,11 @@ replay-demo: ## Replay a generated history of releases from a local Prometheus, 
 	$(CARGO) build --workspace --bin replay-demo --bin kubectl-clusterrollout --locked
 	@$(if $(ONCE),ONCE='$(ONCE)') '$(TARGET)/debug/replay-demo' --plugin '$(TARGET)/debug/kubectl-clusterrollout' --html '$(TARGET)/replay.html'
 
-# Builds only the demo binary, which then builds the other binaries and the cluster tools in parallel.
+# One build keeps all cores busy until its end. The demo then builds the plugin while it fetches the cluster tools.
 demo: ## Run a live rollout across real local clusters (ONCE=1 exits afterward)
 	@scripts/prerequisites
 	@test -x $(TARGET)/debug/demo || echo "First start: on two cores, the first rollout begins in 12 to 15 minutes.$(WITHOUT_PACKAGES)"
-	$(CARGO) build --workspace --bin demo --locked
+	$(CARGO) build --workspace --bin demo $(if $(PROGRAMS),,--bin global-controller --bin cluster-agent) --locked
 	$(if $(ONCE),ONCE='$(ONCE)') $(TARGET)/debug/demo $(ARGS)
 
 test: ## Run the unit and semantics tests, and about a dozen journeys on real API servers (10 minutes once built)

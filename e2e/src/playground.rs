@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use crds::{Leader, MemberCluster};
+use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _};
 use kube::Client;
 use tokio::task::JoinHandle;
@@ -125,7 +126,12 @@ impl Member {
 
 impl Playground {
     /// Starts the fleet and returns once everything is ready and `state.json` is written.
-    pub async fn up(options: Options, progress: Progress) -> Result<Self> {
+    pub fn up(options: Options, progress: Progress) -> BoxFuture<'static, Result<Self>> {
+        // An unboxed future would be compiled again in every binary that awaits it, which takes ten seconds each.
+        Box::pin(Self::start(options, progress))
+    }
+
+    async fn start(options: Options, progress: Progress) -> Result<Self> {
         options.validate()?;
         crate::install_crypto_provider();
         let dir = PlaygroundDir::acquire(&options.dir)?;

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, bail};
 use release::image::{Architecture, Image};
+use tokio::task::spawn_blocking;
 
 use super::Images;
 use crate::binaries::ProductBinaries;
@@ -23,10 +24,10 @@ pub const NEXT_TAG: &str = "next";
 /// Returns the controller and agent images under the names the charts use, and under [`NEXT_TAG`].
 pub(super) async fn prepare(binaries: &ProductBinaries) -> Result<Images> {
     let mut images = BTreeMap::new();
-    for (name, binary) in [("global-controller", &binaries.controller), ("cluster-agent", &binaries.agent)] {
-        let binary = binary.clone();
-        let image_dir = tokio::task::spawn_blocking(move || ensure_unpacked(name, &binary)).await?;
-        let image_dir = image_dir.with_context(|| format!("failed to build image {name}"))?;
+    let sources = [("global-controller", binaries.controller.clone()), ("cluster-agent", binaries.agent.clone())];
+    let tasks = sources.map(|(name, binary)| (name, spawn_blocking(move || ensure_unpacked(name, &binary))));
+    for (name, task) in tasks {
+        let image_dir = task.await?.with_context(|| format!("failed to build image {name}"))?;
         images.extend([TAG, NEXT_TAG].map(|tag| (format!("{REGISTRY}/{name}:{tag}"), image_dir.clone())));
     }
     Ok(images)
@@ -48,7 +49,7 @@ fn ensure_unpacked(name: &str, binary: &Path) -> Result<PathBuf> {
     let cache_dir = std::path::absolute(binary)?.with_file_name("images");
     let (image_dir, stamp_file) = (cache_dir.join(name), cache_dir.join(format!("{name}.source")));
     fs::create_dir_all(&cache_dir)?;
-    let lock = File::create(cache_dir.join("lock"))?;
+    let lock = File::create(cache_dir.join(format!("{name}.lock")))?;
     lock.lock()?;
     if !fs::read_to_string(&stamp_file).is_ok_and(|existing| existing == stamp) {
         let scratch = tempfile::tempdir_in(&cache_dir)?;
