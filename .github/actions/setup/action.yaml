@@ -23,8 +23,6 @@ runs:
         sudo apt-get install --quiet --yes strace
         # The tests run pods in user namespaces, which Ubuntu restricts by default.
         sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-        # Same build settings as .ci/run.
-        echo CARGO_INCREMENTAL=0 >>"$GITHUB_ENV"
     - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
       with:
         key: ${{ inputs.cache-key }}
