@@ -120,6 +120,8 @@ struct Publisher<'a> {
     slots: Arc<WriteSlots>,
     /// Separate slots for adding the finalizer to small rollouts, because their first decision waits for it.
     finalizer_slots: Arc<WriteSlots>,
+    /// Separate slots for the outcomes of small actions, because a user waits for each.
+    action_slots: Arc<WriteSlots>,
     tracker: ChangeTracker,
     pacer: Pacer,
     member_finalizers: FinalizerTracker,
@@ -141,6 +143,7 @@ impl<'a> Publisher<'a> {
             client,
             slots: Arc::default(),
             finalizer_slots: Arc::default(),
+            action_slots: Arc::default(),
             tracker: ChangeTracker::default(),
             pacer: Pacer::default(),
             member_finalizers: FinalizerTracker::default(),
@@ -245,8 +248,11 @@ impl<'a> Publisher<'a> {
             return;
         }
         self.in_flight.insert(object.clone(), false);
-        let needs_finalizer = matches!(&object, ObjectKey::Rollout(uid) if lacks_finalizer(self.caches, uid));
-        let slots = if needs_finalizer && size == ObjectSize::Small { &self.finalizer_slots } else { &self.slots };
+        let slots = match (&object, size) {
+            (ObjectKey::Rollout(uid), ObjectSize::Small) if lacks_finalizer(self.caches, uid) => &self.finalizer_slots,
+            (ObjectKey::Action(_), ObjectSize::Small) => &self.action_slots,
+            _ => &self.slots,
+        };
         let caches = self.caches;
         let metrics = self.metrics;
         let client = self.client.clone();
