@@ -124,20 +124,9 @@ impl Applier {
     /// Two rollouts can briefly have assignments for the same object, and a paused pod can write a stale assignment.
     /// Only the highest fence may act. If the stored fences are lost while the hub is unreachable, the agent continues
     /// with the last known state.
-    ///
-    /// The marks are not read while the last seen ones have this very fence. Every assignment passes this check before it
-    /// writes, so they include every higher fence that has acted. One that has only arrived shows in the marks if this
-    /// process has accepted it, and otherwise in the watch.
     pub(crate) async fn check_fence(&self, assignment: &Assignment) -> Result<(), Error> {
-        let spec = &assignment.spec;
-        let target = Target::from(spec);
-        let last_seen = self.fences.last_seen().and_then(|stored| Some(stored.marks.as_ref()?.get(&target)?.fence));
-        let is_replaced = self.cache.get(&spec.rollout.name).is_some_and(|latest| latest.spec.fence > spec.fence);
-        if last_seen == Some(spec.fence) && !is_replaced {
-            return Ok(());
-        }
         let marks = cluster::limits::hold_responses(self.fences.read()).await?.marks.unwrap_or_default();
-        let mark = marks.get(&target).filter(|mark| mark.fence > spec.fence);
+        let mark = marks.get(&Target::from(&assignment.spec)).filter(|mark| mark.fence > assignment.spec.fence);
         let Some(mark) = mark else { return Ok(()) };
         if mark.rollout == assignment.spec.rollout.name {
             self.resync.request();

@@ -17,7 +17,7 @@ use kube::{Api, Client};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::preconditions::{find_required_uid, find_uid};
+use super::preconditions::find_required_uid;
 use super::{Error, call, limits, read_only};
 
 /// The reasons with which an API server denies the read. Any other error, including the same status code from a proxy,
@@ -138,7 +138,8 @@ impl ClusterId {
     async fn write_object(&self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let (head, body) = request.into_parts();
         let body = body.collect_bytes().await?;
-        let is_known = find_required_uid(&head.method, &body).is_some_and(|uid| self.is_known(&uid));
+        let required = find_required_uid(&head.method, &body);
+        let is_known = required.as_ref().is_some_and(|uid| self.is_known(uid));
         // Without an ID, nothing shows which cluster the write has reached.
         let is_pinned = self.pinned.get().is_some();
         if !is_known {
@@ -149,15 +150,11 @@ impl ClusterId {
             // The refusal of another cluster must not pass for a conflict, a rejection or a finished deletion.
             self.verify().await?;
         }
-        if is_known || !is_pinned || !response.status().is_success() {
-            return Ok(response);
-        }
-        let (head, body) = response.into_parts();
-        let body = body.collect_bytes().await?;
-        if let Some(uid) = find_uid(&body) {
+        // This UID was read before the ID. The one in a response may be from a cluster that has answered only since.
+        if let Some(uid) = required.filter(|_| !is_known && is_pinned && response.status().is_success()) {
             self.add_known(&uid);
         }
-        Ok(Response::from_parts(head, body.into()))
+        Ok(response)
     }
 
     fn is_known(&self, uid: &str) -> bool {
@@ -267,11 +264,13 @@ mod tests {
     #[tokio::test]
     async fn rule_53_known_uid_replaces_the_read_until_a_write_fails() {
         let (cluster, id, api, created) = create_config_map().await;
-        api.replace("a", &PostParams::default(), &created).await.unwrap();
+        for _ in 0..2 {
+            api.replace("a", &PostParams::default(), &created).await.unwrap();
+        }
         *cluster.uid.lock() = "y";
         let error = api.replace("a", &PostParams::default(), &created).await.unwrap_err();
         assert!(matches!(error, kube::Error::Service(_)), "{error}");
-        assert_eq!(*cluster.requests.lock(), ["write", "write", "ID"]);
+        assert_eq!(*cluster.requests.lock(), ["ID", "write", "write", "write", "ID"]);
         assert_eq!((id.last_seen(), id.changed().now_or_never()), (None, Some(())));
     }
 

@@ -72,9 +72,10 @@ fn recall(object: &ObjectRef, kind: &Kind) -> Option<Value> {
     is_current.then_some(live)
 }
 
-/// Keeps an object for the next pass, unless it has a status. A watch can be silent, so it never vouches for health.
+/// Keeps an object for the next pass, unless it has a status or may get one. A watch can be silent, so it never vouches for
+/// health. Every custom resource has a generation.
 fn remember(object: &ObjectRef, live: &Value) {
-    if is_blank(&live["status"]) {
+    if is_blank(&live["status"]) && live["metadata"]["generation"].is_null() {
         response_cache::remember(cache_key(object), live);
     }
 }

@@ -1,4 +1,4 @@
-//! Finds the UIDs in the bodies of requests and responses. No I/O.
+//! Finds the UIDs that requests have as preconditions. No I/O.
 
 use axum::http::Method;
 use serde::Deserialize;
@@ -40,7 +40,7 @@ pub(super) fn find_required_uid(method: &Method, body: &[u8]) -> Option<String> 
 }
 
 /// Returns the UID of an object.
-pub(super) fn find_uid(object: &[u8]) -> Option<String> {
+fn find_uid(object: &[u8]) -> Option<String> {
     serde_json::from_slice::<Object>(object).ok()?.metadata.uid.filter(|uid| !uid.is_empty())
 }
 

@@ -172,7 +172,8 @@ pub fn forget(key: &Key) {
 pub fn recall<T: DeserializeOwned>(key: &Key) -> Option<T> {
     let take = |pass: &RefCell<Pass>| {
         let mut pass = pass.borrow_mut();
-        let response = pass.previous.remove(key)?;
+        // The pass may have waited for a slot since it began.
+        let response = pass.previous.remove(key).filter(|response| response.received_at.elapsed() < MAX_AGE)?;
         let json = response.body.json();
         // The first write outdates a dry run.
         if !matches!(key, Key::DryRun(_)) {

@@ -134,7 +134,8 @@ impl Reconciler {
 
     async fn reconcile_latest(&self, rollout: &str, cached: &RolloutAssignment) -> Result<Requeue, Error> {
         let started = Instant::now();
-        let mut result = self.reconcile_in_scope(rollout, cached, self.choose_reuse(rollout, cached)).await;
+        let reuse = choose_reuse(cached, self.responses.peek(rollout, &Key::Assignment).as_ref());
+        let mut result = self.reconcile_in_scope(rollout, cached, reuse).await;
         for _ in 1..MAX_PASSES {
             let Ok(PassResult::Repeat(newer)) = &result else { break };
             let newer = newer.clone();
@@ -151,16 +152,6 @@ impl Reconciler {
         let result_label = result.as_ref().map_or_else(Error::as_str, |_| "ok");
         self.metrics.record_reconcile(cached.spec.intent.as_str(), result_label, started.elapsed());
         result
-    }
-
-    fn choose_reuse(&self, rollout: &str, cached: &RolloutAssignment) -> Reuse {
-        match choose_reuse(cached, self.responses.peek(rollout, &Key::Assignment).as_ref()) {
-            // Only quorum reads can show that an update has missed its deadline.
-            Reuse::Reads if self.deadlines.has_expired(&Assignment::from_object(cached), Instant::now()) => {
-                Reuse::Nothing
-            }
-            reuse => reuse,
-        }
     }
 
     async fn reconcile_in_scope(
@@ -311,6 +302,10 @@ impl Reconciler {
         let mut assignment = Assignment::from_object(&current);
         // A workload that was read before the deadline may still have met it.
         assignment.is_overdue = self.deadlines.has_expired(&assignment, read_at);
+        // Only quorum reads can show that an update has missed its deadline.
+        if assignment.is_overdue && read_only::is_active() {
+            return Ok(PassResult::Repeat(Box::new(current)));
+        }
         // An update that has missed its deadline is rolled back in full, even if someone has undone it meanwhile.
         assignment.allows_undo &= !self.deadlines.has_expired(&assignment, Instant::now());
         assignment.bundled = bundled;

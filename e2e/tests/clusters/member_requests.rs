@@ -21,7 +21,7 @@ use crate::common::{
 
 /// The requests for one change of three objects, without those for the Lease and for watches, which follow the clock.
 /// A quiet machine needs 39. The rest allows for the checks that an agent makes every ten seconds.
-const MAX_REQUESTS: usize = 44;
+const MAX_REQUESTS: usize = 52;
 const AT_ONCE: &str = "{canary: {steps: [{setWeight: 100}], soak: 0}}";
 
 /// The cluster that answers at the address of `EAST`.
