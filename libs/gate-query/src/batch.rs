@@ -204,6 +204,7 @@ mod tests {
     fn text_that_looks_like_an_index_is_kept_or_not_batched() {
         let kept = r#"label_replace(rate(n{c="$"}[1y]), "a", "[7s", "b", "[0-9] offset 1y")"#;
         assert_eq!(query(kept), Some(kept.replace(r#"c="$""#, r#"c=~"a|b[.]c""#)));
+        assert_eq!(query(r#"n{c="$"} offset 1e+2"#).as_deref(), Some(r#"n{c=~"a|b[.]c"} offset 1e+2"#));
         for marked in [r#"rate(n{c="$"}[5m] offset +1y)"#, r#"rate(n{c="$"}[ 2y] offset 5m)"#] {
             assert_eq!(query(marked), None, "{marked}");
         }

@@ -16,7 +16,8 @@ pub(crate) const MEMBERS: &str = "0";
 const DURATION_UNIT: &str = "y";
 
 /// Matches a range or an offset, whose duration is the second group.
-static DURATION: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"(\[|offset )([0-9][0-9a-z.]*)").ok());
+static DURATION: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new(r"(\[|offset )([0-9][0-9.]*e[+-][0-9]+|[0-9][0-9a-z.]*)").ok());
 
 /// The literals of one query, by index.
 pub(crate) struct Literals(Vec<Option<String>>);

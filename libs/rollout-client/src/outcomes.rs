@@ -29,7 +29,7 @@ pub async fn wait_for_outcome(hub: &HubClient, created: RolloutAction, timeout: 
 ///
 /// # Errors
 ///
-/// Fails if none of the remaining actions can be followed. These are not reported.
+/// Fails without any report if the permission to watch actions cannot be checked.
 pub async fn wait_for_outcomes(
     hub: &HubClient,
     created: Vec<RolloutAction>,
@@ -48,10 +48,10 @@ pub async fn wait_for_outcomes(
         return Ok(());
     }
     let mut pending = created.into_iter().map(|action| (action.name_any(), action)).collect();
-    if let Ok(result) = tokio::time::timeout_at(deadline, watch_pending(hub, &mut pending, &mut report)).await {
-        return result;
+    if let Ok(Ok(())) = tokio::time::timeout_at(deadline, watch_pending(hub, &mut pending, &mut report)).await {
+        return Ok(());
     }
-    // A watch can lose its connection unnoticed.
+    // A watch can lose its connection unnoticed, or start at a version that a restarted API server no longer has.
     let fetch = |action: RolloutAction| async move { with_timeout(hub.actions().get(&action.name_any())).await };
     read_each(pending.into_values().collect(), fetch, &mut report).await;
     Ok(())

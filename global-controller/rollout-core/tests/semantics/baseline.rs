@@ -522,7 +522,7 @@ fn rule_27_empty_ratio_whose_denominator_has_data_names_the_fallback() {
     sim.run_for(30);
     assert!(sim.summary().status.gate.unwrap().warnings.concat().contains("or vector(0)"));
     sim.advance(30);
-    assert_eq!(sim.due_measurements().requests[0].queries[1].text, r#"sum(total{cluster="m1"})"#);
+    assert_eq!(sim.due_measurements().requests[0].queries[1].text.as_str(), r#"sum(total{cluster="m1"})"#);
     sim.run_for(1);
     assert!(sim.message().contains("(NUMERATOR or vector(0))"), "{}", sim.message());
 }

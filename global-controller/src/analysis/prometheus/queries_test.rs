@@ -23,6 +23,10 @@ fn query(member: &str) -> Query {
     }
 }
 
+fn no_sources() -> Sources {
+    Sources::new(&[], Secrets::none(), QueryMetrics::default())
+}
+
 /// Returns the values of each member, or `None` where its query failed.
 async fn query_member_values(prometheus: &FakePrometheus, members: usize) -> Vec<Option<Vec<f64>>> {
     let sources = Sources::new(std::slice::from_ref(&prometheus.config), Secrets::none(), QueryMetrics::default());
@@ -108,7 +112,9 @@ async fn different_sources_or_times_are_not_batched() {
     let (first, second) = (query("m000"), query("m001"));
     let count = async |source, at| {
         let one = SourceQuery { source: "central", tenant: "", query: &first, at_millis: 1 };
-        plan_requests(&[one, SourceQuery { source, tenant: "", query: &second, at_millis: at }]).await.len()
+        plan_requests(&no_sources(), &[one, SourceQuery { source, tenant: "", query: &second, at_millis: at }])
+            .await
+            .len()
     };
     assert_eq!([count("central", 1).await, count("other", 1).await, count("central", 2).await], [1, 2, 2]);
 }
@@ -117,5 +123,5 @@ async fn different_sources_or_times_are_not_batched() {
 async fn batch_with_long_names_stays_within_the_length_that_servers_accept() {
     let queries: Vec<Query> = (0..100).map(|index| query(&format!("{index:0200}"))).collect();
     let to_input = |query| SourceQuery { source: "central", tenant: "", query, at_millis: 1 };
-    assert_eq!(plan_requests(&queries.iter().map(to_input).collect::<Vec<_>>()).await.len(), 2);
+    assert_eq!(plan_requests(&no_sources(), &queries.iter().map(to_input).collect::<Vec<_>>()).await.len(), 2);
 }

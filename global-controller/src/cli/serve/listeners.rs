@@ -16,7 +16,7 @@ use crate::cache::SharedHub;
 use crate::common::metrics::ListenerRejections;
 use crate::config::Config;
 
-/// How long a starting replica refuses agents and peers while it lists the hub. Listing 10,000 members takes half of that.
+/// How long a starting replica refuses agents and peers while it lists the hub. A hub that hangs delays a quorum by as much.
 const MAX_LIST_WAIT: Duration = Duration::from_secs(10);
 
 /// An address is in use or unavailable.
@@ -70,7 +70,9 @@ impl Listeners {
         let token = stop.clone();
         let has_tried_list = hub.has_tried_list.subscribe();
         servers.spawn(async move {
-            let listener = listen_after_hub_list(self.agents, has_tried_list, &token).await?;
+            let address = self.agents.local_addr()?;
+            let listening = listen_after_hub_list(self.agents, has_tried_list, MAX_LIST_WAIT, &token).await;
+            let listener = listening.map_err(|source| ListenError { listener: "agent", address, source })?;
             Ok(mtls::serve_all(listener, &identity, routes, agents, token).await?)
         });
         for (listener, routes) in [(self.dashboard, dashboard)].into_iter().chain(self.exposed.zip(Some(exposed))) {
@@ -106,10 +108,11 @@ pub(super) struct Routers {
 async fn listen_after_hub_list(
     socket: TcpSocket,
     mut has_tried_list: watch::Receiver<bool>,
+    max_wait: Duration,
     stop: &CancellationToken,
 ) -> std::io::Result<TcpListener> {
     let list = async { drop(has_tried_list.wait_for(|has_tried| *has_tried).await) };
-    stop.run_until_cancelled(tokio::time::timeout(MAX_LIST_WAIT, list)).await;
+    stop.run_until_cancelled(tokio::time::timeout(max_wait, list)).await;
     mtls::listen(socket)
 }
 
@@ -127,13 +130,14 @@ mod tests {
             let address = socket.local_addr().unwrap();
             let has_tried_list = watch::Sender::new(false);
             let stop = CancellationToken::new();
-            let mut listening = std::pin::pin!(listen_after_hub_list(socket, has_tried_list.subscribe(), &stop));
-            assert!((&mut listening).now_or_never().is_none());
-            assert!(TcpStream::connect(address).await.is_err());
+            let max_wait = if is_hub_hanging { Duration::ZERO } else { Duration::from_hours(1) };
+            let mut listening =
+                std::pin::pin!(listen_after_hub_list(socket, has_tried_list.subscribe(), max_wait, &stop));
             let _listener = if is_hub_hanging {
-                tokio::time::pause();
                 listening.await.unwrap()
             } else {
+                assert!((&mut listening).now_or_never().is_none());
+                assert!(TcpStream::connect(address).await.is_err());
                 has_tried_list.send_replace(true);
                 listening.now_or_never().unwrap().unwrap()
             };
