@@ -41,7 +41,7 @@ replay-demo: ## Replay a generated history of releases from a local Prometheus, 
 # One build keeps all cores busy until its end. The demo then builds the plugin while it fetches the cluster tools.
 demo: ## Run a live rollout across real local clusters (ONCE=1 exits afterward)
 	@scripts/prerequisites
-	@test -x $(TARGET)/debug/demo || echo "First start: on two cores, the first rollout begins in 12 to 15 minutes.$(WITHOUT_PACKAGES)"
+	@test -x $(TARGET)/debug/demo || echo "First start: on two cores, the first rollout begins in 6 to 10 minutes.$(WITHOUT_PACKAGES)"
 	$(CARGO) build --workspace --bin demo $(if $(PROGRAMS),,--bin global-controller --bin cluster-agent) --locked
 	$(if $(ONCE),ONCE='$(ONCE)') $(TARGET)/debug/demo $(ARGS)
 
