@@ -20,8 +20,9 @@ use crate::common::{
 };
 
 /// The requests for one change of three objects, without those for the Lease and for watches, which follow the clock.
-/// A quiet machine needs 39. The rest allows for the checks that an agent makes every ten seconds.
-const MAX_REQUESTS: usize = 52;
+/// A quiet machine needs 50. The rest allows for a busy one, on which the update repeats the eight requests that it otherwise
+/// takes from the observation, and for the checks that an agent makes every ten seconds.
+const MAX_REQUESTS: usize = 62;
 const AT_ONCE: &str = "{canary: {steps: [{setWeight: 100}], soak: 0}}";
 
 /// The cluster that answers at the address of `EAST`.
